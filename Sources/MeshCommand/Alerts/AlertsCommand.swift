@@ -34,7 +34,7 @@ struct AlertsShow: Command {
         let findings = alerts.findings(hosts, isRunning: runner != nil)
         let exitCode: Int32 = troubles.isEmpty && !findings.contains { $0.state == .bad } ? 0 : 1
         let waiting = alerts.settings.receivers.map { receiver in
-            (receiver, alerts.status.ledger.incidents.reduce(0) { $0 + $1.untold(to: receiver) })
+            (receiver, alerts.status.ledger.incidents.reduce(0) { $0 + $1.pendingMessageCount(to: receiver) })
         }
         guard !options.json else {
             let receivers = waiting.map { receiver, count in
@@ -88,7 +88,7 @@ struct AlertsTest: Command {
         }
         let now = WallTime.current()
         let incident = Incident(
-            origin: host, number: UInt64(clamping: now.milliseconds), Trouble(.hostLost, on: host, ""),
+            origin: host, number: UInt64(clamping: now.milliseconds), AlertCondition(.hostLost, on: host, ""),
             since: now)
         let outcomes = receivers.map { receiver -> (label: String, failure: String?) in
             do throws(AlertDelivery.Failure) {

@@ -18,7 +18,7 @@ struct ConfigPrint: ParsableCommand {
     @OptionGroup var domain: DomainOption
 
     func run() throws {
-        print(YAMLText.file(try configuration()), terminator: "")
+        print(YAMLText.configFileText(try configuration()), terminator: "")
     }
 
     private func configuration() throws -> WorkloadConfiguration {

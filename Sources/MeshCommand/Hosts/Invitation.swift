@@ -48,7 +48,7 @@ struct Invitation {
         let node = try RunningNode(directories)
         try DomainManagers.refuseUnlessManager(paths)
         if isForGuests, let dismissal = HostMembership.dismissal(paths) {
-            throw CommandError(dismissal.what, fix: dismissal.fix)
+            throw CommandError(dismissal.problemDescription, fix: dismissal.fix)
         }
         let secret = try Invitation.secret()
         let proof: [UInt8] = SHA256.hash(secret.proof)

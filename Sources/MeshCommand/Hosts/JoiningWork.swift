@@ -25,7 +25,7 @@ struct JoiningWork {
             try RunnerClient.connectIfWorkloadsExist(directories.value).map {
                 try DomainHosts(own: $0).placed().works
             } ?? []
-        managed = works.filter(\.isWanted).map(\.workload)
+        managed = works.filter(\.shouldRun).map(\.workload)
     }
 
     mutating func stop() throws {

@@ -74,7 +74,7 @@ struct Ps: Command, ServiceCommand {
             let intruders = ReservedNamespace.intruders(among: works)
             let list = WideList(
                 hosts: try hosts.all(), waiting: try PendingWorkload.all(hosts),
-                stopped: works.filter { !$0.isWanted && !$0.workload.isHidden(besides: intruders) }.map(
+                stopped: works.filter { !$0.shouldRun && !$0.workload.isHidden(besides: intruders) }.map(
                     \.workload),
                 intruders: intruders)
             return CommandOutput(

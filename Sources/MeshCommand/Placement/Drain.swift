@@ -121,18 +121,18 @@ struct Drain: Command {
             if left.isEmpty { return [] }
             let view = try hosts.view()
             func waits(_ name: WorkloadName) -> [BudgetWait] {
-                view.answers(to: name).filter { $0.host == host }.flatMap(\.waits)
+                view.hostResponses(to: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)
             where MonotonicTime.millisecondsExcludingSuspend() - begin > 2_000 && told.insert(wait).inserted {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
             let once = Set(
-                try HostDuty.hostStatus(of: host, hosts).assignments.filter { $0.value.signs.contains(.once) }
+                try HostDuty.hostStatus(of: host, hosts).assignments.filter { $0.value.flags.contains(.once) }
                     .keys.map(\.workload))
             let stuck = left.filter { name in
                 once.contains(name) || waits(name).contains(where: \.isPermanent)
-                    || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
+                    || !view.hostResponses(to: name).contains { $0.host != host && $0.runsOrCouldRun }
             }
             guard stuck.count == left.count,
                 hosts.scope == .host || MonotonicTime.millisecondsExcludingSuspend() - begin > 5_000
@@ -145,7 +145,9 @@ struct Drain: Command {
                 }
                 let says =
                     waits(name).map(\.wording)
-                    + view.answers(to: name).filter { $0.host != host }.map { "\($0.host) \($0.wording)" }
+                    + view.hostResponses(to: name).filter { $0.host != host }.map {
+                        "\($0.host) \($0.wording)"
+                    }
                 let why = says.isEmpty ? "there is no other host" : says.joined(separator: "; ")
                 return "\(name) stays on \(host): \(why)"
             }
@@ -198,7 +200,7 @@ struct Drain: Command {
     private func giveUp(_ hosts: DomainHosts) throws -> CommandOutput {
         // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
         // declared off earlier.
-        if try !hosts.placed().works.contains(where: { $0.home == host }) {
+        if try !hosts.placed().works.contains(where: { $0.homeHost == host }) {
             try HostDuty.requireKnown(host, hosts)
         }
         try LostHome.refuseAlive(host, hosts)

@@ -82,7 +82,8 @@ struct Label: Command {
 
 extension HostDuty {
     /// Sets a host's scheduling status, and waits up to five seconds for the host to confirm it.
-    static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> CommandOutput
+    static func set(_ name: String, _ duty: HostStatus.SchedulingStatus, _ options: ReportOptions) throws
+        -> CommandOutput
     {
         let hosts = try DomainHosts.needed(options.directories.value)
         // This change also readmits a host that was declared off while it was only unreachable.

@@ -53,7 +53,7 @@ struct WideList {
     }
 
     /// The instance counts of workloads that scale with their load.
-    private var counts: [(WorkloadName, HostStatus.Count)] {
+    private var counts: [(WorkloadName, HostStatus.DesiredInstanceCount)] {
         hosts.filter(\.isAlive).flatMap(\.hostStatus.counts).sorted { $0.key < $1.key }.map {
             ($0.key, $0.value)
         }

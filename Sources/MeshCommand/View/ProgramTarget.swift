@@ -86,7 +86,7 @@ extension ProgramTarget {
         let own: [Slot] = view.hostStatus.assignments.keys.filter { $0.workload == workload }
         return !own.isEmpty && !newest.contains { $0.host == view.hostStatus.host }
             && own.allSatisfy { slot in
-                newest.contains { $0.slot == slot && $0.claim.signs.contains(.settled) }
+                newest.contains { $0.slot == slot && $0.claim.flags.contains(.settled) }
             }
     }
 
@@ -126,7 +126,9 @@ extension DomainHosts.Host {
     }
 
     fileprivate var runningSlots: [Slot] {
-        hostStatus.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
+        hostStatus.details.instances?.map { $0.managedWorkload(at: KeyFiles.now()) }.filter {
+            $0.state == .running
+        }.map(
             \.slot)
             ?? hostStatus.assignments.filter { $0.value.standing != .completed }.map(\.key)
     }

@@ -45,7 +45,9 @@ package struct PlacementOrder: Hashable, Sendable {
     package var hostRun: UInt64?
 
     /// For an order that removes a lost host, the latest runner start on that host that the order covers, in milliseconds since 1970.
-    package var lastGivenUpRun: UInt64 { max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0) }
+    package var lostHostCutoffMilliseconds: UInt64 {
+        max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0)
+    }
 
     package struct Origin: Hashable, Sendable {
         /// The host on which the order was issued.
@@ -98,7 +100,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
     /// Returns whether the order concerns a different machine that previously had this host's name.
-    package func isAboutPredecessor(of issuerKeyID: [UInt8]) -> Bool {
+    package func isAboutFormerMachine(of issuerKeyID: [UInt8]) -> Bool {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
@@ -111,7 +113,7 @@ package struct PlacementOrder: Hashable, Sendable {
     }
 
     /// Returns whether this order overwrites a different spec from another host that its author didn't know of.
-    package func overrides(_ other: PlacementOrder) -> Bool {
+    package func overwritesUnseenChange(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
             return false
         }
@@ -188,7 +190,7 @@ extension PlacementOrder {
     }
 
     /// Returns the unsigned encoding, in which an order for a single host is sent and stored.
-    package func unsigned() -> [UInt8] {
+    package func encodedUnsigned() -> [UInt8] {
         var items: [CBOR] = [issuedAt.item, subject.item]
         if stopTimeout != nil || isUnstarted || isPause {
             items += [stopTimeout.map { .unsigned($0.milliseconds) } ?? .null, .bool(isUnstarted)]

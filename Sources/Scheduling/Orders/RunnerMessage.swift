@@ -58,7 +58,7 @@ package enum RunnerAnswer: Hashable, Sendable {
     case order([UInt8]?)
     /// The status of each host, and whether it is responding.
     case hosts([PlacedHost])
-    case placed(PlacedList)
+    case placed(PlacedWorkloadList)
     /// An entry to write to the hosts' shared state. The key `beat` is only broadcast, not stored.
     case tell(key: String, value: [UInt8])
     /// The runner's current revision, to pass to the next `watch`.
@@ -245,7 +245,7 @@ extension RunnerAnswer {
         case (4, 1): self = .order(fields[0]?.asBytes)
         case (5, 1): self = try .hosts(fields.array(0, "hosts").map(PlacedHost.init))
         case (7, 2): self = try .tell(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
-        case (8, 1): self = try .placed(PlacedList(fields.item(0)))
+        case (8, 1): self = try .placed(PlacedWorkloadList(fields.item(0)))
         case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
         case (10, 1): self = try .outdated(fields.text(0, "key"))
         default: throw fields.invalidFieldError()

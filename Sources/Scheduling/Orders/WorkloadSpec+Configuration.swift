@@ -33,7 +33,7 @@ extension WorkloadSpec {
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
         spec.needsWideSyntax = configuration.needsExtendedHTTPSyntax
-        spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
+        spec.configuration = Array(YAMLText.configFileText(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
         return spec
     }

@@ -4,7 +4,7 @@ import Workloads
 
 package enum YAMLText {
     /// Returns the text of a config file that compiles back to `configuration`.
-    package static func file(_ configuration: WorkloadConfiguration) -> String {
+    package static func configFileText(_ configuration: WorkloadConfiguration) -> String {
         let plain = WorkloadConfiguration(workload: configuration.workload)
         return ConfigurationKey.all.filter { !$0.isWrittenOnlyIfSet || $0.differs(plain, configuration) }.map
         { key in
@@ -16,24 +16,24 @@ package enum YAMLText {
 
     private static func line(_ key: ConfigurationKey, _ value: ConfigurationValue) -> String {
         guard case .list(let entries) = value, key.form != .command, !entries.isEmpty else {
-            return "\(key.name): \(inline(value))"
+            return "\(key.name): \(flowStyle(value))"
         }
-        return "\(key.name):" + entries.map { "\n  - \(inline($0))" }.joined()
+        return "\(key.name):" + entries.map { "\n  - \(flowStyle($0))" }.joined()
     }
 
-    private static func inline(_ value: ConfigurationValue) -> String {
+    private static func flowStyle(_ value: ConfigurationValue) -> String {
         switch value {
         case .text(let text): scalar(text)
-        case .list(let entries): "[\(entries.map(inline).joined(separator: ", "))]"
+        case .list(let entries): "[\(entries.map(flowStyle).joined(separator: ", "))]"
         case .fields(let fields):
-            "{\(fields.map { "\(scalar($0.name)): \(inline($0.value))" }.joined(separator: ", "))}"
+            "{\(fields.map { "\(scalar($0.name)): \(flowStyle($0.value))" }.joined(separator: ", "))}"
         }
     }
 
     /// Returns `text` as a YAML scalar, quoted unless no parser could mistake it for something else.
     package static func scalar(_ text: String) -> String {
         var text = text
-        let (isPlain, needsEscapes) = text.withUTF8(kind)
+        let (isPlain, needsEscapes) = text.withUTF8(quotingNeeds)
         if isPlain, text.utf8.count > 5 || !reserved.contains(text.lowercased()), !text.hasPrefix("---") {
             return text
         }
@@ -53,7 +53,9 @@ package enum YAMLText {
     }
 
     /// Determines the quoting that a scalar needs in a single pass, because a large project has millions of scalars.
-    private static func kind(_ bytes: UnsafeBufferPointer<UInt8>) -> (isPlain: Bool, needsEscapes: Bool) {
+    private static func quotingNeeds(_ bytes: UnsafeBufferPointer<UInt8>) -> (
+        isPlain: Bool, needsEscapes: Bool
+    ) {
         guard let start = bytes.baseAddress, !bytes.isEmpty else { return (false, false) }
         let count = bytes.count
         let ranks = ranks

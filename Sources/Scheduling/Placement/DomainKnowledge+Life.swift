@@ -1,4 +1,4 @@
-// Failure detection for hosts. A host's silence counts only while its heartbeat is awaited; `HostWatch` describes how awaited
+// Failure detection for hosts. A host's silence counts only while its heartbeat is awaited; `HeartbeatSchedule` describes how awaited
 // hosts are probed.
 //
 // If many hosts fall silent together, a network failure or overload is more likely than their death. Their assignments then stay
@@ -10,7 +10,7 @@ import Workloads
 
 extension DomainKnowledge {
     /// Scales a duration with the number of hosts, because hosts of earlier releases send heartbeats less often in a large domain.
-    private func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
+    private func scaledByHostCount(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
         let most = Limits.heartbeatsPerSecond
         return duration * max(most, UInt64(hosts.count)) / most
     }
@@ -20,12 +20,12 @@ extension DomainKnowledge {
     private func silenceLimit(of known: KnownHost) -> MonotonicTime.Duration {
         let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
         let isPaced = known.beats == 0 || earlier.contains(known.hostStatus.host)
-        let usual = isPaced ? paced(Limits.hostSilenceTimeout) : Limits.hostSilenceTimeout
+        let usual = isPaced ? scaledByHostCount(Limits.hostSilenceTimeout) : Limits.hostSilenceTimeout
         return usual * max(slowdown, known.slowdown, isUnsteady ? 2 : 1)
     }
 
     /// Starts awaiting a host's heartbeat, and measures its silence from `time`.
-    mutating func expect(_ host: String, since time: MonotonicTime) {
+    mutating func awaitHeartbeat(_ host: String, since time: MonotonicTime) {
         guard var known = hosts[host] else { return }
         known.heardAt = time
         known.silenceLimit = silenceLimit(of: known)
@@ -33,7 +33,7 @@ extension DomainKnowledge {
         awaited.insert(host)
     }
 
-    mutating func hear(
+    mutating func recordHeartbeat(
         _ host: String, beat: UInt64, of run: UInt64?, _ usages: [Slot: InstanceScaler.Usage],
         at now: MonotonicTime
     ) -> Bool {
@@ -49,14 +49,14 @@ extension DomainKnowledge {
         hosts[host]?.beat = beat
         hosts[host]?.beats += 1
         hosts[host]?.hasRestarted = false
-        if known.beats + 1 == DomainKnowledge.surelyLiving { noteServing(known.hostStatus) }
+        if known.beats + 1 == DomainKnowledge.surelyLiving { recordServingSlots(known.hostStatus) }
         let usual = Limits.hostSilenceTimeout
         if known.beats > 0, !known.hasRestarted, awaited.contains(host),
             (usual..<usual * 2).contains(now - known.heardAt)
         {
             hosts[host]?.falseAlarmAt = now
         }
-        expect(host, since: now)
+        awaitHeartbeat(host, since: now)
         if neighbours?.contains(host) == false, !earlier.contains(host) { awaited.remove(host) }
         anyHeardAt = now
         return known.beats == 0 || !wasAlive || dead.contains(host)
@@ -68,21 +68,21 @@ extension DomainKnowledge {
     }
 
     /// Whether this host knows of other hosts, but hasn't received a heartbeat from any of them yet.
-    var isAlone: Bool { !absent.isEmpty && hasHeardNobody }
-    var hasHeardNobody: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
+    var isAwaitingFirstHeartbeat: Bool { !absent.isEmpty && hasReceivedNoHeartbeats }
+    var hasReceivedNoHeartbeats: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
 
     // MARK: Compensating for this host's own delays
 
     /// Restarts the silence timers after this host was stalled. Dead hosts stay dead, because their old assignments would
     /// otherwise stop the instances that replaced them.
-    mutating func wakeUp(at now: MonotonicTime) {
+    mutating func resetSilenceTimers(at now: MonotonicTime) {
         for host in awaited {
-            expect(host, since: now)
+            awaitHeartbeat(host, since: now)
             if dead.contains(host) { hosts[host]?.silenceLimit = .seconds(0) }
         }
     }
 
-    mutating func slow(to factor: UInt64) {
+    mutating func setTimeoutFactor(to factor: UInt64) {
         defer { slowdown = factor }
         guard factor > slowdown else { return }
         for host in awaited.subtracting(dead) {
@@ -96,7 +96,7 @@ extension DomainKnowledge {
     /// Returns the time at which a silent host is reported to all other hosts, or nil if its heartbeat isn't awaited.
     func overdueTime(of host: String) -> MonotonicTime? {
         guard awaited.contains(host), let known = hosts[host] else { return nil }
-        return max(known.heardAt, known.deadline.before(Limits.refutationDuration))
+        return max(known.heardAt, known.deadline.subtractingClamped(Limits.refutationDuration))
     }
 
     func isOverdue(_ host: String, at now: MonotonicTime) -> Bool {
@@ -104,7 +104,7 @@ extension DomainKnowledge {
     }
 
     /// The awaited hosts that would have to be reported to the other hosts if their heartbeats became overdue.
-    var reportable: [String] {
+    var reportableHosts: [String] {
         guard neighbours != nil else { return [] }
         return awaited.filter { !dead.contains($0) && !earlier.contains($0) && hosts[$0]?.beats != 0 }
     }
@@ -113,9 +113,9 @@ extension DomainKnowledge {
     ///
     /// - Returns: whether this host has started awaiting its heartbeat as a result.
     mutating func suspect(_ host: String, at now: MonotonicTime) -> Bool {
-        let since = (now + Limits.refutationDuration).before(Limits.hostSilenceTimeout)
+        let since = (now + Limits.refutationDuration).subtractingClamped(Limits.hostSilenceTimeout)
         guard let known = hosts[host], !awaited.contains(host), known.heardAt <= since else { return false }
-        expect(host, since: since)
+        awaitHeartbeat(host, since: since)
         return true
     }
 
@@ -123,10 +123,10 @@ extension DomainKnowledge {
     ///
     /// - Parameter turn: a counter that increases by 1 with each call.
     /// - Returns: the hosts from which the next heartbeat requests a reply, or nil if all hosts monitor each other.
-    mutating func ask(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
+    mutating func selectHostsToProbe(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
         guard hosts.count > Limits.watchedHosts else {
             neighbours = nil
-            for host in hosts.keys where !awaited.contains(host) { expect(host, since: now) }
+            for host in hosts.keys where !awaited.contains(host) { awaitHeartbeat(host, since: now) }
             return nil
         }
         if ring.isEmpty {
@@ -134,13 +134,14 @@ extension DomainKnowledge {
             let start = HostRanking.rank(own, for: slot)
             ring = hosts.keys.map { (HostRanking.rank($0, for: slot) &- start, $0) }.sorted(by: <).map(\.1)
         }
-        let chosen = Set(nearest(in: ring, at: now) + nearest(in: ring.reversed(), at: now))
+        let chosen = Set(
+            nearestResponsiveHosts(in: ring, at: now) + nearestResponsiveHosts(in: ring.reversed(), at: now))
         neighbours = chosen
         var further = chosen
         if turn % Limits.probeBeats == 0 {
             further.insert(ring[Int(turn / Limits.probeBeats % UInt64(ring.count))])
         }
-        for host in further where !awaited.contains(host) { expect(host, since: now) }
+        for host in further where !awaited.contains(host) { awaitHeartbeat(host, since: now) }
         let lost = dead.sorted()
         let count = min(lost.count, Limits.askedDeadMaximum)
         let inTurn = (0..<count).map { lost[(Int(turn % UInt64(lost.count)) * count + $0) % lost.count] }
@@ -149,7 +150,7 @@ extension DomainKnowledge {
 
     /// Returns the nearest responsive hosts on one side of the ring. Each host that has just fallen silent adds two more, so that
     /// a long gap is found in a few rounds.
-    private func nearest(in side: some Sequence<String>, at now: MonotonicTime) -> [String] {
+    private func nearestResponsiveHosts(in side: some Sequence<String>, at now: MonotonicTime) -> [String] {
         var (found, wanted) = ([String](), Limits.watchedHosts / 2)
         for host in side where !earlier.contains(host) {
             guard found.count < wanted else { break }
@@ -165,7 +166,7 @@ extension DomainKnowledge {
     // MARK: Declaring hosts dead
 
     /// The next time at which a silent host will be presumed dead, or an absent host's assignments will expire.
-    var nextSilence: MonotonicTime? {
+    var nextLivenessDeadline: MonotonicTime? {
         let reboot: MonotonicTime? = rebooting.compactMap { hosts[$0]?.heardAt }.min().map {
             $0 + Limits.rebootDuration
         }
@@ -173,43 +174,46 @@ extension DomainKnowledge {
             dead.contains(name) ? next : .earlier(next, hosts[name]?.deadline)
         }
         return absent.reduce(next) { next, name in
-            .earlier(next, held[name] ?? hosts[name].map { $0.heardAt + paced(Limits.returnDuration) })
+            .earlier(
+                next, held[name] ?? hosts[name].map { $0.heardAt + scaledByHostCount(Limits.returnDuration) })
         }
     }
 
-    mutating func noteLiving(at now: MonotonicTime) {
+    mutating func updateLiveness(at now: MonotonicTime) {
         let dead = awaited.filter { !isAlive($0, at: now) }
         held = held.filter { dead.contains($0.key) && now < $0.value }
-        hold(dead.subtracting(self.dead), at: now)
+        holdAssignmentsIfMassSilence(dead.subtracting(self.dead), at: now)
         let absent = awaited.filter { name in
             held[name] != nil
-                || hosts[name].map { $0.beats == 0 && now - $0.heardAt < paced(Limits.returnDuration) }
+                || hosts[name].map {
+                    $0.beats == 0 && now - $0.heardAt < scaledByHostCount(Limits.returnDuration)
+                }
                     == true
         }
-        noteRebooting(among: dead, at: now)
+        updateRebootingHosts(among: dead, at: now)
         guard dead != self.dead || absent != self.absent || areHostsChanged else { return }
         let living: Set<String> = Set(hosts.keys).subtracting(dead)
         for name in living.symmetricDifference(self.living).union(absent.symmetricDifference(self.absent)) {
-            if let known = hosts[name] { doubtAssignments(of: known.hostStatus) }
+            if let known = hosts[name] { recheckAssignments(of: known.hostStatus) }
         }
         (self.living, self.dead, self.absent, areHostsChanged, changedAt) = (living, dead, absent, false, now)
     }
 
-    private mutating func noteRebooting(among dead: Set<String>, at now: MonotonicTime) {
+    private mutating func updateRebootingHosts(among dead: Set<String>, at now: MonotonicTime) {
         let awaited: Set<String> = dead.filter { name in
             guard let known = hosts[name], known.beats > 0 else { return false }
             return !known.hostStatus.details.returning.isEmpty && now - known.heardAt < Limits.rebootDuration
         }
-        if awaited != rebooting { doubtAll() }
+        if awaited != rebooting { markAllForRecheck() }
         rebooting = awaited
     }
 
     /// Returns whether another host has reserved the workload, in order to run it again after its reboot.
-    func isKeptOverReboot(_ name: WorkloadName) -> Bool {
+    func isReservedAcrossReboot(_ name: WorkloadName) -> Bool {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
 
-    private mutating func hold(_ lost: Set<String>, at now: MonotonicTime) {
+    private mutating func holdAssignmentsIfMassSilence(_ lost: Set<String>, at now: MonotonicTime) {
         let heard: [String] = lost.filter { hosts[$0]?.beats != 0 }.sorted()
         guard !heard.isEmpty else { return }
         let silent: Int = awaited.count { name in
@@ -226,7 +230,7 @@ extension DomainKnowledge {
 }
 
 extension MonotonicTime {
-    fileprivate func before(_ duration: Duration) -> MonotonicTime {
+    fileprivate func subtractingClamped(_ duration: Duration) -> MonotonicTime {
         MonotonicTime(nanoseconds: nanoseconds - min(nanoseconds, duration.nanoseconds))
     }
 }

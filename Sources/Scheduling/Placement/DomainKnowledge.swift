@@ -71,12 +71,12 @@ struct DomainKnowledge: Sendable {
     /// The removed hosts, each with the wall clock time of its removal.
     private var forgotten: [String: UInt64] = [:]
 
-    mutating func take(_ spec: PlacedSpec) {
+    mutating func update(_ spec: PlacedSpec) {
         let name = spec.workload
         var spec = spec
         spec.scaled = specs[name]?.scaled
         specs[name] = spec
-        if spec.isScaled { scaled.insert(name) } else { scaled.remove(name) }
+        if spec.isAutoscaled { scaled.insert(name) } else { scaled.remove(name) }
         if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
         doubts.insert(name)
         // After a stop, the next start counts as a first start.
@@ -85,10 +85,10 @@ struct DomainKnowledge: Sendable {
         }
     }
 
-    mutating func release(_ name: WorkloadName) {
+    mutating func removeSpec(_ name: WorkloadName) {
         var spec = PlacedSpec(workload: name, version: 0)
         spec.isRemoved = true
-        take(spec)
+        update(spec)
         specs[name] = nil
     }
 
@@ -101,14 +101,14 @@ struct DomainKnowledge: Sendable {
 
     // MARK: Hosts
 
-    mutating func take(_ other: HostStatus, at now: MonotonicTime) {
+    mutating func update(_ other: HostStatus, at now: MonotonicTime) {
         if let time = forgotten[other.host], other.begun <= time { return }
         guard let known = hosts[other.host] else {
             // Treat a new host as alive for now. Its liveness is confirmed when a new heartbeat arrives.
             hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
             (areHostsChanged, ring) = (true, [])
-            expect(other.host, since: now)
-            return index(nil, other)
+            awaitHeartbeat(other.host, since: now)
+            return updateSlotIndexes(nil, other)
         }
         guard other.isLater(than: known.hostStatus) else { return }
         hosts[other.host]?.hostStatus = other
@@ -116,26 +116,27 @@ struct DomainKnowledge: Sendable {
             hosts[other.host]?.falseAlarmAt = nil
             hosts[other.host]?.hasRestarted = true
         }
-        index(known.hostStatus, other)
+        updateSlotIndexes(known.hostStatus, other)
         guard let early = known.earlyBeat, early.run == other.begun else { return }
         hosts[other.host]?.earlyBeat = nil
-        _ = hear(other.host, beat: early.beat, of: early.run, [:], at: max(early.at, known.heardAt))
+        _ = recordHeartbeat(
+            other.host, beat: early.beat, of: early.run, [:], at: max(early.at, known.heardAt))
     }
 
-    mutating func forget(_ host: String, before time: UInt64) {
+    mutating func removeHost(_ host: String, before time: UInt64) {
         forgotten[host] = time
         guard let known = hosts[host], known.hostStatus.begun <= time else { return }
         hosts[host] = nil
         awaited.remove(host)
         earlier.remove(host)
         (areHostsChanged, ring) = (true, [])
-        index(known.hostStatus, HostStatus(host: host, begun: 0))
+        updateSlotIndexes(known.hostStatus, HostStatus(host: host, begun: 0))
     }
 
     /// Accepts statuses from a removed host again. Returns whether the host had been removed.
     mutating func readmit(_ host: String) -> Bool { forgotten.removeValue(forKey: host) != nil }
 
-    private mutating func index(_ old: HostStatus?, _ new: HostStatus) {
+    private mutating func updateSlotIndexes(_ old: HostStatus?, _ new: HostStatus) {
         let host = new.host
         func note<Value>(_ old: [Slot: Value], _ new: [Slot: Value], in places: inout [Slot: [String]]) {
             for slot in old.keys where new[slot] == nil {
@@ -144,34 +145,34 @@ struct DomainKnowledge: Sendable {
             }
             for slot in new.keys where old[slot] == nil { places[slot, default: []].append(host) }
         }
-        if let known = hosts[host], known.beats >= DomainKnowledge.surelyLiving { noteServing(new) }
+        if let known = hosts[host], known.beats >= DomainKnowledge.surelyLiving { recordServingSlots(new) }
         note(old?.assignments ?? [:], new.assignments, in: &claimants)
         note(old?.reservations ?? [:], new.reservations, in: &askers)
-        doubtChanges(from: old, to: new)
+        recheckChanges(from: old, to: new)
     }
 
     /// The number of heartbeats after which a host's status is known to be from its current run.
     static let surelyLiving = 3
 
-    mutating func noteServing(_ hostStatus: HostStatus) {
+    mutating func recordServingSlots(_ hostStatus: HostStatus) {
         for (slot, claim) in hostStatus.assignments where claim.isServing {
-            if specs[slot.workload]?.isWanted == true { served.insert(slot) }
+            if specs[slot.workload]?.shouldRun == true { served.insert(slot) }
         }
     }
 
     // MARK: Marking workloads to be checked again
 
-    mutating func doubtAll() { doubts = Set(specs.keys) }
+    mutating func markAllForRecheck() { doubts = Set(specs.keys) }
 
     /// Marks the workloads assigned to `host` for checking. A host that comes or goes affects only its own slots.
-    mutating func doubtAssignments(of host: HostStatus) {
+    mutating func recheckAssignments(of host: HostStatus) {
         for slot in host.assignments.keys { doubts.insert(slot.workload) }
     }
 
     /// Marks the workloads whose slots may have been opened or filled by a change in a host's status.
-    mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
-        guard let old else { return doubtAssignments(of: new) }
-        guard old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
+    mutating func recheckChanges(from old: HostStatus?, to new: HostStatus) {
+        guard let old else { return recheckAssignments(of: new) }
+        guard old.duty == new.duty, old.labels == new.labels else { return markAllForRecheck() }
         doubts.formUnion(old.details.returning.symmetricDifference(new.details.returning))
         for (slot, claim) in new.assignments where old.assignments[slot] != claim {
             doubts.insert(slot.workload)

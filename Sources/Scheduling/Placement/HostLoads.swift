@@ -38,7 +38,7 @@ struct HostLoads {
     }
 
     /// Counts each host's assignments and reservations of the workload.
-    mutating func count(_ spec: PlacedSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
+    mutating func countInstances(_ spec: PlacedSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
         guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
         for number in 0..<spec.count {
@@ -69,7 +69,7 @@ struct HostLoads {
     }
 
     /// Returns a host's sort key for placement, lowest first: its number of instances of the workload, then how full it would be.
-    func order(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
+    func sortKey(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
         load.add(spec.placement.reserve)
         // Use parts per million, because with less precision all small loads on a large host would be equal.

@@ -5,10 +5,10 @@ import Orders
 import Primitives
 import Workloads
 
-package struct HostAnswer: Hashable, Sendable {
+package struct HostPlacementReport: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum Obstacle: Hashable, Sendable {
-        case duty(HostStatus.Duty)
+        case duty(HostStatus.SchedulingStatus)
         /// The workload must not run twice, and is bound to the named home host.
         case home(String)
         case condition(PlacementSettings.HostConstraint)
@@ -41,40 +41,40 @@ package struct HostAnswer: Hashable, Sendable {
         if case .follows(_, let isAlive) = verdict { isAlive } else { verdict == .could }
     }
     /// Whether the host has an instance of the workload, or could run one.
-    package var isWilling: Bool {
+    package var runsOrCouldRun: Bool {
         if case .runs = verdict { true } else { isStarting || isCandidate }
     }
 }
 
 extension HostPlacer {
     /// Creates a read-only placer from a runner's report, for queries.
-    package init(viewing list: PlacedList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
+    package init(viewing list: PlacedWorkloadList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
         let past = MonotonicTime(nanoseconds: 0)
         let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)
         self.init(host: list.host, begun: 0)
-        for work in list.works { knowledge.take(PlacedSpec(work)) }
+        for work in list.works { knowledge.update(PlacedSpec(work)) }
         for (status, isAlive) in hosts {
             guard status.host != list.host else {
                 hostStatus = status
                 continue
             }
-            knowledge.take(status, at: past)
-            if isAlive { _ = knowledge.hear(status.host, beat: 1, of: nil, [:], at: now) }
+            knowledge.update(status, at: past)
+            if isAlive { _ = knowledge.recordHeartbeat(status.host, beat: 1, of: nil, [:], at: now) }
         }
-        knowledge.noteLiving(at: now)
+        knowledge.updateLiveness(at: now)
         updateInstanceCounts(isNewcomer: true, at: now)
     }
 
     /// Returns each host's placement status for the workload. Hosts count as alive if they were at the last placement decision.
-    package func answers(to name: WorkloadName) -> [HostAnswer] {
+    package func hostResponses(to name: WorkloadName) -> [HostPlacementReport] {
         guard let spec = specs[name] else { return [] }
         return allHosts.map { host in
-            guard isLiving(host.host) else {
-                return HostAnswer(host: host.host, verdict: .silent, refusal: nil, waits: [])
+            guard isHostAlive(host.host) else {
+                return HostPlacementReport(host: host.host, verdict: .silent, refusal: nil, waits: [])
             }
             let slots = host.assignments.keys.filter { $0.workload == name }.sorted()
             let refusal = host.refusals[name].flatMap { $0.version == spec.version ? $0 : nil }
-            let verdict: HostAnswer.Verdict =
+            let verdict: HostPlacementReport.Verdict =
                 if slots.contains(where: { host.assignments[$0]?.standing == .starting }) {
                     .starts(slots)
                 } else if !slots.isEmpty {
@@ -82,22 +82,22 @@ extension HostPlacer {
                 } else {
                     refusal == nil ? eligibility(of: host, spec) : .refuses
                 }
-            return HostAnswer(
+            return HostPlacementReport(
                 host: host.host, verdict: verdict, refusal: refusal,
                 waits: slots.compactMap { budgetWait(of: $0, on: host.host) }, pressure: host.details.pressure
             )
         }
     }
 
-    func isLiving(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
+    func isHostAlive(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
-    private func eligibility(of host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Verdict {
+    private func eligibility(of host: HostStatus, _ spec: PlacedSpec) -> HostPlacementReport.Verdict {
         if host.host == spec.placement.home,
             let last = allHosts.first(where: { other in
                 other.assignments.contains { $0.key.workload == spec.workload }
             })
         {
-            return .follows(last.host, isAlive: isLiving(last.host))
+            return .follows(last.host, isAlive: isHostAlive(last.host))
         }
         return obstacle(host, spec).map { .barred($0) } ?? .could
     }

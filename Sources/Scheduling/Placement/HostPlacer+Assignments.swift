@@ -6,7 +6,7 @@ import Workloads
 
 extension HostPlacer {
     /// Creates assignments for running instances that the host status lacks, because they were started before this placer.
-    mutating func adopt(_ launches: [Slot: Launch]) {
+    mutating func adopt(_ launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.Assignment(
                 epoch: launch.epoch, version: launch.version, standing: .starting)
@@ -18,13 +18,15 @@ extension HostPlacer {
             // The runner may have applied the new version without a restart.
             if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
             guard launch.version == claim.version else { continue }
-            claim.follow(launch, isLeaving: claim.standing == .leaving)
+            claim.updateFromLaunch(launch, isLeaving: claim.standing == .leaving)
             hostStatus.assignments[slot] = claim
         }
     }
 
-    mutating func reconcileAssignments(_ launches: [Slot: Launch], at now: MonotonicTime) -> [Order] {
-        var orders: [Order] = []
+    mutating func reconcileAssignments(_ launches: [Slot: LocalInstance], at now: MonotonicTime)
+        -> [RunnerInstruction]
+    {
+        var orders: [RunnerInstruction] = []
         for slot in hostStatus.assignments.keys.sorted() {
             guard let claim = hostStatus.assignments[slot] else { continue }
             let launch = launches[slot]
@@ -44,8 +46,8 @@ extension HostPlacer {
     }
 
     private mutating func reconcile(
-        _ slot: Slot, _ known: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
-    ) -> Order? {
+        _ slot: Slot, _ known: HostStatus.Assignment, _ launch: LocalInstance?, at now: MonotonicTime
+    ) -> RunnerInstruction? {
         var claim = known
         var isLeaving = handover?.slot == slot
         if let spec = specs[slot.workload], claim.version != spec.version {
@@ -80,7 +82,7 @@ extension HostPlacer {
             hostStatus.refusals[slot.workload] = HostStatus.Refusal(
                 version: claim.version, reason: "it fails here: \(how)", kind: .failing)
         }
-        claim.follow(launch, isLeaving: isLeaving)
+        claim.updateFromLaunch(launch, isLeaving: isLeaving)
         return nil
     }
 
@@ -98,13 +100,13 @@ extension HostPlacer {
 
     /// Returns the reason why a local instance should stop, or nil if it should keep running.
     private mutating func reasonToStop(
-        _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
+        _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> String? {
         if claim.standing == .ending || launch?.standing == .ending { return "a stop was requested" }
         guard let spec = specs[slot.workload] else { return nil }
         if spec.isRemoved { return "the workload was removed" }
         if spec.isForEachHost {
-            let isRight = slot.number == 0 && !isLeaving(slot, hostStatus.host)
+            let isRight = slot.number == 0 && !mustHandOver(slot, hostStatus.host)
             return isRight ? nil : "this host is no longer eligible"
         }
         if slot.number >= spec.count { return "the instance count was reduced" }
@@ -114,34 +116,34 @@ extension HostPlacer {
             return "the workload is moving to \(spec.placement.home)"
         }
         // Release a finished job on an ineligible host, because another host runs its next version, which must not also start here.
-        if claim.isOver, spec.placement.home.isEmpty, isLeaving(slot, hostStatus.host) {
+        if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOver(slot, hostStatus.host) {
             return "this host is no longer eligible"
         }
         // Ignore absent hosts, because a status loaded from disk may be stale and must never stop an instance.
         let others = otherHolders(of: slot).filter {
-            !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
+            !knowledge.absent.contains($0) && !isFencedByLease(slot.workload, on: $0)
         }
         if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, hostStatus.host, slot) {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
             // A different version must prove stable before this one stops.
-            if let other = self.claim(of: slot, by: winner),
+            if let other = self.assignment(of: slot, by: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
                 duplicatedSince[slot] = now
             } else if now - since >= Limits.duplicateGracePeriod {
                 return "the instance is running on \(winner)"
             }
-            wake(at: since + Limits.duplicateGracePeriod)
+            scheduleDecision(at: since + Limits.duplicateGracePeriod)
         } else {
             duplicatedSince[slot] = nil
         }
-        return giveUp(slot, spec, launch, at: now)
+        return reasonToMoveFailing(slot, spec, launch, at: now)
     }
 
     /// Returns a reason to stop an instance that fails here, if another host is eligible to run it, and otherwise nil.
-    private mutating func giveUp(
-        _ slot: Slot, _ spec: PlacedSpec, _ launch: Launch?, at now: MonotonicTime
+    private mutating func reasonToMoveFailing(
+        _ slot: Slot, _ spec: PlacedSpec, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> String? {
         let reason: String
         if let launch {
@@ -154,7 +156,7 @@ extension HostPlacer {
             let since = unstartedSince[slot] ?? now
             unstartedSince[slot] = since
             guard now - since >= Limits.unstartedDuration else {
-                wake(at: since + Limits.unstartedDuration)
+                scheduleDecision(at: since + Limits.unstartedDuration)
                 return nil
             }
             reason = "the instance could not be started"
@@ -182,7 +184,7 @@ extension HostPlacer {
         return refusal.version == spec.version && refusal.kind == .failed
     }
 
-    func claim(of slot: Slot, by host: String) -> HostStatus.Assignment? {
+    func assignment(of slot: Slot, by host: String) -> HostStatus.Assignment? {
         host == hostStatus.host
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
@@ -190,10 +192,10 @@ extension HostPlacer {
     /// Returns the other hosts that are assigned the instance slot and are presumed alive, or on which its job has finished.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
-            guard let claim = claim(of: slot, by: host) else { return false }
+            guard let claim = assignment(of: slot, by: host) else { return false }
             let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
             return claim.standing != .ending && mayLive
-                || claim.isOver && claim.version == specs[slot.workload]?.version
+                || claim.hasFinishedRun && claim.version == specs[slot.workload]?.version
         }
     }
 
@@ -202,7 +204,7 @@ extension HostPlacer {
         (0..<max(1, specs[name]?.count ?? 1)).contains { number in
             let slot = Slot(name, number)
             return (knowledge.claimants[slot] ?? []).contains { host in
-                knowledge.living.contains(host) && claim(of: slot, by: host)?.isServing == true
+                knowledge.living.contains(host) && assignment(of: slot, by: host)?.isServing == true
             }
         }
     }
@@ -217,7 +219,7 @@ extension HostPlacer {
     private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (
-                isLeaving(slot, host) ? 1 : 0, claim(of: slot, by: host)?.epoch ?? .max,
+                mustHandOver(slot, host) ? 1 : 0, assignment(of: slot, by: host)?.epoch ?? .max,
                 HostRanking.rank(host, for: slot)
             )
         }
@@ -225,11 +227,11 @@ extension HostPlacer {
     }
 
     /// Returns whether `host` must hand the instance slot over to another host.
-    func isLeaving(_ slot: Slot, _ host: String) -> Bool {
+    func mustHandOver(_ slot: Slot, _ host: String) -> Bool {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
         else { return false }
-        if let claim = known.assignments[slot], claim.isOver || claim.signs.contains(.once),
+        if let claim = known.assignments[slot], claim.hasFinishedRun || claim.flags.contains(.once),
             claim.version == spec.version,
             !spec.isForEachHost
         {
@@ -242,16 +244,16 @@ extension HostPlacer {
 }
 
 extension HostStatus.Assignment {
-    fileprivate mutating func follow(_ launch: HostPlacer.Launch, isLeaving: Bool) {
-        standing = isLeaving && launch.standing == .ready ? .leaving : launch.reportedStanding
+    fileprivate mutating func updateFromLaunch(_ launch: HostPlacer.LocalInstance, isLeaving: Bool) {
+        standing = isLeaving && launch.standing == .ready ? .leaving : launch.reportedStatus
         isOnTrial = launch.isOnTrial
         statedSigns = launch.signs == InstanceFlags(usualFor: standing) ? nil : launch.signs
     }
 }
 
-extension HostPlacer.Launch {
+extension HostPlacer.LocalInstance {
     /// The state published to other hosts.
-    fileprivate var reportedStanding: HostStatus.Assignment.Standing {
+    fileprivate var reportedStatus: HostStatus.Assignment.Standing {
         switch standing {
         case .ready: .ready
         case .completed: .completed

@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    struct Budget {
+    struct DisruptionBudgetStatus {
         /// The number of instances that may be unavailable at the same time, and the number that currently are.
         let spared: UInt64
         let missing: UInt64
@@ -16,11 +16,11 @@ extension HostPlacer {
     }
 
     /// Returns the budget of the workload and its group, or nil if it has none.
-    func budget(of spec: PlacedSpec) -> Budget? {
+    func budget(of spec: PlacedSpec) -> DisruptionBudgetStatus? {
         guard let budget = spec.placement.budget else { return nil }
-        let slots = slots(with: spec)
+        let slots = slotsSharingBudget(with: spec)
         let missing = slots.count { slot in !holders(of: slot).contains { isReady(slot, on: $0) } }
-        return Budget(
+        return DisruptionBudgetStatus(
             spared: budget.maximumUnavailable(of: UInt64(slots.count)), missing: UInt64(missing),
             total: UInt64(slots.count))
     }
@@ -38,16 +38,16 @@ extension HostPlacer {
         let since = disruptionPendingSince[slot] ?? now
         disruptionPendingSince[slot] = since
         guard now - since >= Limits.disruptionDelay || knowledge.hosts.isEmpty else {
-            wake(at: since + Limits.disruptionDelay)
+            scheduleDecision(at: since + Limits.disruptionDelay)
             return false
         }
-        let before = slots(with: spec).count { $0 < slot && isDisruptionPending($0) }
+        let before = slotsSharingBudget(with: spec).count { $0 < slot && isDisruptionPending($0) }
         let spared = isChange ? max(1, budget.spared) : budget.spared
         return budget.missing + UInt64(before) < spared
     }
 
     /// Returns all instance slots that share the workload's disruption budget.
-    private func slots(with spec: PlacedSpec) -> [Slot] {
+    private func slotsSharingBudget(with spec: PlacedSpec) -> [Slot] {
         guard let budget = spec.placement.budget else { return [] }
         let members =
             budget.group.isEmpty
@@ -61,14 +61,14 @@ extension HostPlacer {
 
     private func isReady(_ slot: Slot, on host: String) -> Bool {
         guard host == hostStatus.host || knowledge.living.contains(host) else { return false }
-        return [.ready, .leaving, .completed].contains(claim(of: slot, by: host)?.standing)
+        return [.ready, .leaving, .completed].contains(assignment(of: slot, by: host)?.standing)
     }
 
     /// Whether a ready instance will be stopped as soon as the budget allows.
     private func isDisruptionPending(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return holders(of: slot).contains { host in
-            guard isReady(slot, on: host), let claim = claim(of: slot, by: host) else { return false }
+            guard isReady(slot, on: host), let claim = assignment(of: slot, by: host) else { return false }
             return claim.version != spec.version
                 || !spec.placement.home.isEmpty && spec.placement.home != host
         }

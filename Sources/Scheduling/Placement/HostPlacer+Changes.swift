@@ -9,11 +9,11 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    func isNextToUpdate(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {
+    func isNextToUpdate(of slot: Slot, _ launch: LocalInstance?, _ spec: PlacedSpec) -> Bool {
         // An instance that isn't running is updated immediately, because its previous version can no longer be started.
         guard let launch else { return true }
         // A dependency, such as a migration, must run its new version before its dependents do.
-        guard awaitedNeed(of: spec, byNewest: true) == nil else { return false }
+        guard blockingDependency(of: spec, byNewest: true) == nil else { return false }
         switch launch.standing {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
@@ -30,9 +30,9 @@ extension HostPlacer {
             let holders = holders(of: other)
             let claims = holders.filter { host in
                 host == hostStatus.host || knowledge.living.contains(host) || knowledge.absent.contains(host)
-            }.compactMap { claim(of: other, by: $0) }
+            }.compactMap { assignment(of: other, by: $0) }
             let changed = claims.filter { $0.version == spec.version }
-            guard changed.allSatisfy(\.isProved) else { return false }
+            guard changed.allSatisfy(\.hasProvedStable) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
             // Wait for an earlier instance slot that is unassigned, unless no host can accept it.
             return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
@@ -43,8 +43,8 @@ extension HostPlacer {
     private func isNextHostToUpdate(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: slot)
         return holders(of: slot).allSatisfy { host in
-            guard host != hostStatus.host, let claim = claim(of: slot, by: host) else { return true }
-            if claim.version == spec.version { return claim.isProved }
+            guard host != hostStatus.host, let claim = assignment(of: slot, by: host) else { return true }
+            if claim.version == spec.version { return claim.hasProvedStable }
             return HostRanking.rank(host, for: slot) > own
         }
     }
@@ -52,18 +52,20 @@ extension HostPlacer {
     func isPlaceable(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return livingHosts.contains { host in
-            host.assignments[slot] == nil && mayTake(slot, spec, host) && loads.hasRoom(on: host, for: spec)
+            host.assignments[slot] == nil && mayRunSlot(slot, spec, host)
+                && loads.hasRoom(on: host, for: spec)
         }
     }
 
     /// Whether an update would replace a working instance with a version that has only ever failed. The
     /// failure is remembered even after the host that reported it is gone.
-    mutating func isBlockedByFailedVersion(_ launch: Launch?, _ spec: PlacedSpec) -> Bool {
+    mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: PlacedSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in
             let slot = Slot(name, number)
             return holders(of: slot).contains { host in
-                claim(of: slot, by: host).map { $0.version == spec.version && $0.isProved } ?? false
+                assignment(of: slot, by: host).map { $0.version == spec.version && $0.hasProvedStable }
+                    ?? false
             }
         }
         if works {

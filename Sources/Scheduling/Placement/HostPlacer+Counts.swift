@@ -42,15 +42,15 @@ extension HostPlacer {
             scaler.decide(usages, range, spec.placement.reserve, at: now)
         }
         scalers[name] = scaler
-        wake(at: scaler.next)
+        scheduleDecision(at: scaler.next)
         let count = range.clamped(scaler.count)
-        hostStatus.counts[name] = HostStatus.Count(number: count, reason: scaler.reason)
+        hostStatus.counts[name] = HostStatus.DesiredInstanceCount(number: count, reason: scaler.reason)
     }
 
     /// Returns the resource usage of a ready instance, on whichever host it runs.
     private func usage(of slot: Slot) -> InstanceScaler.Usage? {
         for host in holders(of: slot) {
-            guard let standing = claim(of: slot, by: host)?.standing,
+            guard let standing = assignment(of: slot, by: host)?.standing,
                 standing == .ready || standing == .leaving
             else { continue }
             let known = host == hostStatus.host ? usages : knowledge.hosts[host]?.usages ?? [:]
@@ -71,8 +71,8 @@ extension HostPlacer {
 
 extension HostPlacer {
     /// Returns a description of a workload's instance count and the reason for it, or nil unless the workload is autoscaled.
-    package func scale(of name: WorkloadName) -> String? {
-        guard let spec = specs[name], spec.isScaled, let range = spec.placement.range else { return nil }
+    package func scalingDescription(of name: WorkloadName) -> String? {
+        guard let spec = specs[name], spec.isAutoscaled, let range = spec.placement.range else { return nil }
         let reason =
             livingHosts
             .compactMap { $0.counts[name] }.first { $0.number == UInt64(spec.count) }?.reason

@@ -8,9 +8,9 @@ extension HostPlacer {
     /// those bound to a home host, which don't move.
     ///
     /// - Returns: each slot's next host, or nil if no host would accept it.
-    package func successors(of lost: HostStatus) -> [(slot: Slot, host: String?)] {
+    package func predictedReplacementHosts(of lost: HostStatus) -> [(slot: Slot, host: String?)] {
         var loads: HostLoads?
-        return lost.assignments.filter { !$0.value.isOver }.keys.sorted().compactMap { slot in
+        return lost.assignments.filter { !$0.value.hasFinishedRun }.keys.sorted().compactMap { slot in
             guard let spec = specs[slot.workload], slot.number < spec.count, spec.placement.home.isEmpty
             else {
                 return nil

@@ -17,7 +17,7 @@ extension HostPlacer {
         }
         return instances(of: needed).contains { instance in
             let claim = instance.claim
-            guard claim.signs.meets(need.condition) else { return false }
+            guard claim.flags.meets(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
             // An absent host's status was loaded from disk and may be stale, so trust only its completed instances.
             return claim.standing == .completed || !knowledge.absent.contains(instance.host)
@@ -31,12 +31,12 @@ extension HostPlacer {
         guard isMet(need), let needed = specs[need.workload] else { return false }
         return isRefused(need.workload, isClaimed: true)
             || instances(of: needed).contains {
-                $0.claim.version == needed.version && !$0.claim.signs.isDisjoint(with: [.ended, .unhealthy])
+                $0.claim.version == needed.version && !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy])
             }
     }
 
     /// Returns the first dependency that blocks a restart or an update.
-    func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> StartDependency? {
+    func blockingDependency(of spec: PlacedSpec, byNewest: Bool = false) -> StartDependency? {
         spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
     }
 
@@ -46,13 +46,13 @@ extension HostPlacer {
         return !isPlaceable(Slot(name), spec)
     }
 
-    mutating func holdForNeeds() {
-        replacements = replacements.filter { hostStatus.assignments[$0]?.signs.isEmpty == true }
+    mutating func holdForDependencies() {
+        replacements = replacements.filter { hostStatus.assignments[$0]?.flags.isEmpty == true }
         var waits: [WorkloadName: Bool] = [:]
         held = []
         for slot in hostStatus.assignments.keys where !replacements.contains(slot) {
             guard let spec = specs[slot.workload], !spec.needs.isEmpty else { continue }
-            let isHeld = waits[slot.workload] ?? (awaitedNeed(of: spec) != nil)
+            let isHeld = waits[slot.workload] ?? (blockingDependency(of: spec) != nil)
             waits[slot.workload] = isHeld
             if isHeld { held.insert(slot) }
         }
@@ -63,7 +63,7 @@ extension HostPlacer {
         (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
             let slot = Slot(spec.workload, number)
             return holders(of: slot).compactMap { host in
-                claim(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
+                assignment(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
             }
         }
     }

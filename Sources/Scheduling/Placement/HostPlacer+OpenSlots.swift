@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func fillOpenSlots(at now: MonotonicTime) -> [Order] {
+    mutating func fillOpenSlots(at now: MonotonicTime) -> [RunnerInstruction] {
         var orders = knowledge.everywhere.isEmpty ? [] : assignPerHostSlots()
         updateOpenSlots()
         var loads: HostLoads?
@@ -17,7 +17,7 @@ extension HostPlacer {
             where shouldAssignHere(slot, spec, mayStart: areMet || isReplacement(slot, spec), &loads, at: now)
             {
                 if isReplacement(slot, spec) { replacements.insert(slot) }
-                orders.append(claim(slot, spec))
+                orders.append(assignToThisHost(slot, spec))
                 refuseIfFull(spec)
             }
         }
@@ -27,12 +27,12 @@ extension HostPlacer {
     }
 
     /// Assigns this host its instance of each per-host workload. These need no reservation.
-    private mutating func assignPerHostSlots() -> [Order] {
-        var orders: [Order] = []
+    private mutating func assignPerHostSlots() -> [RunnerInstruction] {
+        var orders: [RunnerInstruction] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
             guard let spec = specs[name] else { continue }
             refuseIfFull(spec)
-            if isEligible(hostStatus, for: spec) { orders.append(claim(Slot(name), spec)) }
+            if isEligible(hostStatus, for: spec) { orders.append(assignToThisHost(Slot(name), spec)) }
         }
         return orders
     }
@@ -45,8 +45,8 @@ extension HostPlacer {
             version: spec.version, reason: resourceShortage)
     }
 
-    private mutating func claim(_ slot: Slot, _ spec: PlacedSpec) -> Order {
-        let epoch = spec.isForEachHost ? 1 : ownEpoch(of: slot)
+    private mutating func assignToThisHost(_ slot: Slot, _ spec: PlacedSpec) -> RunnerInstruction {
+        let epoch = spec.isForEachHost ? 1 : localAssignmentEpoch(of: slot)
         hostStatus.assignments[slot] = HostStatus.Assignment(
             epoch: epoch, version: spec.version, standing: .starting)
         withdrawReservation(slot)
@@ -62,17 +62,17 @@ extension HostPlacer {
                 // A workload bound to a home host starts only after all its previous hosts report that it has stopped.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
-                        && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
+                        && (knowledge.claimants[slot] ?? []).allSatisfy { isFencedByLease(name, on: $0) }
                 }
-                return holders(of: slot).allSatisfy { isLeaving(slot, $0) }
+                return holders(of: slot).allSatisfy { mustHandOver(slot, $0) }
             }
-            if !open.isEmpty, !knowledge.isKeptOverReboot(name) { openSlots[name] = open }
+            if !open.isEmpty, !knowledge.isReservedAcrossReboot(name) { openSlots[name] = open }
         }
         knowledge.doubts = []
     }
 
     /// Returns whether another host's assignment may be ignored, because its programs stop when its lease expires.
-    func isLeased(_ name: WorkloadName, on host: String) -> Bool {
+    func isFencedByLease(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
@@ -80,7 +80,7 @@ extension HostPlacer {
     /// while an outdated instance still holds the slot.
     private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
-            && !holders(of: slot).contains { claim(of: slot, by: $0)?.version != spec.version }
+            && !holders(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
     }
 
     // MARK: Reservations
@@ -92,7 +92,7 @@ extension HostPlacer {
         _ slot: Slot, _ spec: PlacedSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
         if hostStatus.details.returning.contains(slot.workload), hostStatus.assignments[slot] == nil,
-            mayTake(slot, spec, hostStatus)
+            mayRunSlot(slot, spec, hostStatus)
         {
             return mayStart
         }
@@ -113,11 +113,11 @@ extension HostPlacer {
         {
             withdrawReservation(slot)
             return first.host == hostStatus.host && hostStatus.assignments[slot] == nil
-                && mayTake(slot, spec, hostStatus)
+                && mayRunSlot(slot, spec, hostStatus)
         }
         guard mayStart,
             hostStatus.reservations[slot] != nil || appliedHere.contains(slot.workload)
-                || !knowledge.isAlone && isCoordinator(for: slot.workload)
+                || !knowledge.isAwaitingFirstHeartbeat && isCoordinator(for: slot.workload)
         else { return false }
         return reserveHost(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
     }
@@ -134,9 +134,9 @@ extension HostPlacer {
             let isWithinDeadline = now < deadline
             if isWithinDeadline, knowledge.living.contains(asked),
                 let host = knowledge.hosts[asked]?.hostStatus,
-                mayTake(slot, spec, host)
+                mayRunSlot(slot, spec, host)
             {
-                wake(at: deadline)
+                scheduleDecision(at: deadline)
                 return asked
             }
             timedOutHosts = isWithinDeadline ? own.timedOutHosts : own.timedOutHosts.union([asked])
@@ -144,13 +144,13 @@ extension HostPlacer {
         withdrawReservation(slot)
         guard let host = chooseHost(slot, spec, timedOutHosts, &loads) else {
             // Try again later, because the hosts that timed out may respond by then.
-            if !timedOutHosts.isEmpty { wake(at: now + Limits.reservationTimeout) }
+            if !timedOutHosts.isEmpty { scheduleDecision(at: now + Limits.reservationTimeout) }
             return nil
         }
         guard host != hostStatus.host else { return host }
         hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
         ownReservations[slot] = OwnReservation(createdAt: now, timedOutHosts: timedOutHosts)
-        wake(at: now + reservationTimeout(after: timedOutHosts))
+        scheduleDecision(at: now + reservationTimeout(after: timedOutHosts))
         return host
     }
 
@@ -158,13 +158,13 @@ extension HostPlacer {
     /// and still start the instance.
     private func reservationTimeout(after timedOutHosts: Set<String>) -> MonotonicTime.Duration {
         Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(timedOutHosts.count, 3)))
-            + statusPause
+            + minimumStatusInterval
             * 2
     }
 
     /// Returns whether a host may run the instance slot. If the workload has failed everywhere and runs nowhere, a host on which
     /// it failed may retry.
-    func mayTake(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
+    func mayRunSlot(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
         guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
         var healthy = host
@@ -174,17 +174,17 @@ extension HostPlacer {
 
     /// Returns an epoch higher than that of every known assignment of the slot.
     private func nextEpoch(of slot: Slot) -> UInt64 {
-        let claims = (knowledge.claimants[slot] ?? []).compactMap { claim(of: slot, by: $0)?.epoch }
+        let claims = (knowledge.claimants[slot] ?? []).compactMap { assignment(of: slot, by: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
     /// Returns the epoch for a local assignment, which also exceeds those from before a restart. An isolated
     /// host can't know who took the slot over, so it uses its start time and thereby yields to that host and
     /// to hosts that started earlier.
-    private func ownEpoch(of slot: Slot) -> UInt64 {
+    private func localAssignmentEpoch(of slot: Slot) -> UInt64 {
         max(
             nextEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
-            knowledge.hasHeardNobody ? hostStatus.begun : 0)
+            knowledge.hasReceivedNoHeartbeats ? hostStatus.begun : 0)
     }
 
     /// Returns whether this host is the workload's coordinator, which places its instances after the initial placement.
@@ -201,9 +201,10 @@ extension HostPlacer {
         _ slot: Slot, _ spec: PlacedSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, hostStatus)
-        known.count(spec, knowledge, hostStatus)
+        known.countInstances(spec, knowledge, hostStatus)
         let eligible = livingHosts.filter { host in
-            !timedOutHosts.contains(host.host) && host.assignments[slot] == nil && mayTake(slot, spec, host)
+            !timedOutHosts.contains(host.host) && host.assignments[slot] == nil
+                && mayRunSlot(slot, spec, host)
                 && known.hasRoom(on: host, for: spec)
         }
         let unpressured = eligible.filter { $0.details.pressure == nil }
@@ -213,7 +214,7 @@ extension HostPlacer {
             $0.details.instances?.contains { $0.slot == slot && $0.isStopped } == true
         }
         let orders = ([preferred, former, unpressured].first { !$0.isEmpty } ?? eligible).map {
-            (known.order(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
+            (known.sortKey(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
         if let best { known.add(slot, spec, on: best) }
@@ -243,7 +244,7 @@ extension HostPlacer {
             if now - since >= Limits.reservationLingerDuration {
                 withdrawReservation(slot)
             } else {
-                wake(at: since + Limits.reservationLingerDuration)
+                scheduleDecision(at: since + Limits.reservationLingerDuration)
             }
         }
     }

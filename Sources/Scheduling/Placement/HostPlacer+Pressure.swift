@@ -15,15 +15,15 @@ extension HostPlacer {
         let due =
             handover == nil ? nextEvictionAt ?? now + Limits.disruptionDelay : now + Limits.evictionInterval
         nextEvictionAt = due
-        guard due <= now else { return wake(at: due) }
+        guard due <= now else { return scheduleDecision(at: due) }
         nextEvictionAt = now + Limits.rebalanceInterval
-        wake(at: now + Limits.rebalanceInterval)
+        scheduleDecision(at: now + Limits.rebalanceInterval)
         // Evict the largest memory reservation first, and replicated instances before single ones.
         let movable = hostStatus.assignments.compactMap {
             slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,
-                !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.isProved,
-                !claim.signs.contains(.once),
+                !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.hasProvedStable,
+                !claim.flags.contains(.once),
                 claim.version == spec.version, handoverTarget(for: slot, spec) != nil
             else { return nil }
             return (spec.placement.reserve.memory, spec.count, slot)

@@ -8,7 +8,7 @@ import Workloads
 /// Why an instance hasn't been started or updated yet.
 package enum WaitReason: Hashable, Sendable {
     /// The state of a dependency.
-    package enum Needed: Hashable, Sendable {
+    package enum DependencyState: Hashable, Sendable {
         /// The dependency has no deployment order.
         case unknown
         case stopped
@@ -21,7 +21,7 @@ package enum WaitReason: Hashable, Sendable {
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
-    case need(StartDependency, Needed)
+    case need(StartDependency, DependencyState)
     /// An instance of the new version has yet to prove stable.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetWait)
@@ -37,13 +37,13 @@ package enum WaitReason: Hashable, Sendable {
     }
 }
 
-package struct Progress: Sendable {
+package struct RolloutProgress: Sendable {
     package enum State: Hashable, Sendable {
         case done
         case underWay
         /// An instance of the newest version has exited or is unhealthy.
         case failed(PlacedInstance)
-        /// No host accepts the remaining instances; `answers(to:)` returns the reasons.
+        /// No host accepts the remaining instances; `hostResponses(to:)` returns the reasons.
         case refused
     }
 
@@ -65,20 +65,20 @@ extension HostPlacer {
     ///   - awaitsHealth: whether readiness is also required in host scope.
     package func progress(
         of name: WorkloadName, in scope: OrderScope, isChange: Bool = false, awaitsHealth: Bool = false
-    ) -> Progress {
-        var progress = Progress()
+    ) -> RolloutProgress {
+        var progress = RolloutProgress()
         guard let spec = specs[name] else { return progress }
         let all = remainingInstances(of: spec)
         let newest = all.filter { $0.claim.version == spec.version }
         progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
-            instance.claim.signs.contains(.settled)
+            instance.claim.flags.contains(.settled)
                 && (scope == .host && !awaitsHealth || instance.claim.isServing)
         }
         progress.former = all.filter { $0.claim.version != spec.version && $0.claim.standing != .starting }
         if Set(progress.running.map(\.slot)).count >= Int(spec.count),
             progress.running.count >= progress.wanted,
-            !isChange || progress.running.isEmpty || hasProved(name)
+            !isChange || progress.running.isEmpty || hasProvedNewestVersion(name)
         {
             progress.state = .done
             return progress
@@ -104,25 +104,26 @@ extension HostPlacer {
         guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
         let wanted: Set<PlacedInstance> = Set(newestInstances(of: name))
         return livingHosts.flatMap { host -> [PlacedInstance] in
-            host.assignments.filter { $0.key.workload == name && !$0.value.isOver }.map {
+            host.assignments.filter { $0.key.workload == name && !$0.value.hasFinishedRun }.map {
                 PlacedInstance(slot: $0.key, host: host.host, claim: $0.value)
             }
         }.filter { !wanted.contains($0) }
     }
 
     /// Whether an instance has shown that the newest version works.
-    package func hasProved(_ name: WorkloadName) -> Bool {
+    package func hasProvedNewestVersion(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }
-        return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.isProved }
+        return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.hasProvedStable }
     }
 
     /// Returns whether the program stays up: false after a failure, and nil if it started too recently to know.
-    package func lasts(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
-        let progress: Progress = progress(of: name, in: scope)
-        guard let spec = specs[name], !hasProved(name), progress.former.isEmpty, progress.waitReason == nil
+    package func staysUp(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
+        let progress: RolloutProgress = progress(of: name, in: scope)
+        guard let spec = specs[name], !hasProvedNewestVersion(name), progress.former.isEmpty,
+            progress.waitReason == nil
         else { return true }
-        let answers: [HostAnswer] = answers(to: name)
-        if instances(of: spec).contains(where: { !$0.claim.signs.isDisjoint(with: [.ended, .unhealthy]) })
+        let answers: [HostPlacementReport] = hostResponses(to: name)
+        if instances(of: spec).contains(where: { !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy]) })
             || answers.contains(where: { ($0.refusal?.kind ?? .obstacle) != .obstacle })
         {
             return false
@@ -132,19 +133,19 @@ extension HostPlacer {
 
     /// Returns what blocks the workload's start or update, if anything.
     package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
-        guard let spec = specs[name], spec.isWanted else { return nil }
-        if let need = needWaitReason(of: spec, in: scope, before: []) { return need }
+        guard let spec = specs[name], spec.shouldRun else { return nil }
+        if let need = dependencyWaitReason(of: spec, in: scope, before: []) { return need }
         let all = instances(of: spec)
         let former = all.filter { $0.claim.version != spec.version }
         guard !former.isEmpty else { return nil }
-        if let tried = all.first(where: { $0.claim.version == spec.version && !$0.claim.isProved }) {
+        if let tried = all.first(where: { $0.claim.version == spec.version && !$0.claim.hasProvedStable }) {
             return .trial(tried, hasFailed: hasFailed(tried, in: scope))
         }
         return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
     }
 
     /// Returns the workload's instance slots that aren't assigned to any host.
-    package func unassigned(of name: WorkloadName) -> [Slot] {
+    package func unassignedSlots(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in
             hostStatus.assignments[slot] == nil && holders(of: slot).isEmpty
@@ -153,23 +154,23 @@ extension HostPlacer {
 
     /// Returns the workload's instances, except those that must move to another host.
     private func remainingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
-        guard spec.isWanted else { return [] }
+        guard spec.shouldRun else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
             (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
                 && spec.placement.conditions.allSatisfy(host.meets)
         }.map(\.host)
         return instances(of: spec).filter {
-            hosts.contains($0.host) || $0.claim.isOver || $0.claim.signs.contains(.once)
+            hosts.contains($0.host) || $0.claim.hasFinishedRun || $0.claim.flags.contains(.once)
         }
     }
 
     private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {
-        instance.claim.signs.contains(.unhealthy) || scope == .host && instance.claim.signs.contains(.ended)
+        instance.claim.flags.contains(.unhealthy) || scope == .host && instance.claim.flags.contains(.ended)
     }
 
     func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
-        let answers = answers(to: name)
+        let answers = hostResponses(to: name)
         let isTried = answers.contains(where: \.isStarting)
         func has(_ kind: HostStatus.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
         // An instance stays on its previous version if its host can't run the new one.
@@ -186,7 +187,7 @@ extension HostPlacer {
     }
 
     /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for this one, to detect cycles.
-    private func needWaitReason(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>)
+    private func dependencyWaitReason(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>)
         -> WaitReason?
     {
         guard !spec.needs.isEmpty else { return nil }
@@ -195,20 +196,20 @@ extension HostPlacer {
         if all.count < max(1, Int(spec.count)) {
             need = spec.needs.first { !isMetForFirstStart($0) }
         } else if all.contains(where: { $0.claim.version != spec.version }) {
-            need = awaitedNeed(of: spec, byNewest: true)
+            need = blockingDependency(of: spec, byNewest: true)
         } else {
-            need = all.allSatisfy { $0.claim.signs.contains(.started) } ? nil : awaitedNeed(of: spec)
+            need = all.allSatisfy { $0.claim.flags.contains(.started) } ? nil : blockingDependency(of: spec)
         }
         return need.map { .need($0, state(of: $0, in: scope, before: before.union([spec.workload]))) }
     }
 
     package func state(of need: StartDependency, in scope: OrderScope, before: Set<WorkloadName> = [])
-        -> WaitReason.Needed
+        -> WaitReason.DependencyState
     {
         guard let needed = specs[need.workload], !needed.isRemoved else { return .unknown }
         guard !before.contains(need.workload) else { return .circular }
-        guard needed.isWanted else { return .stopped }
-        if let other = needWaitReason(of: needed, in: scope, before: before) {
+        guard needed.shouldRun else { return .stopped }
+        if let other = dependencyWaitReason(of: needed, in: scope, before: before) {
             return .waits(isStuck: other.isStuck)
         }
         if isLost(need.workload) { return .lost }
@@ -219,7 +220,7 @@ extension HostPlacer {
         // A failing health check is irrelevant for a dependency that only has to complete.
         let isFailing =
             hasFailed(instance, in: scope)
-            && (need.condition == .healthy || instance.claim.signs.contains(.ended))
+            && (need.condition == .healthy || instance.claim.flags.contains(.ended))
         return .instance(instance, isStuck: isOver || isFailing)
     }
 }

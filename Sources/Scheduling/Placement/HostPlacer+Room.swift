@@ -12,7 +12,7 @@ extension HostPlacer {
     }
 
     /// Returns why a host may not run the workload, or nil if it may.
-    func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
+    func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostPlacementReport.Obstacle? {
         if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {
             return .home(spec.placement.home)
@@ -22,7 +22,7 @@ extension HostPlacer {
         }
         // A volume's home host accepts the instance even if it has lost the volume, so that the check before the start can block
         // it, report the recovery options and release the lease.
-        guard !spec.isGated(on: host) else { return nil }
+        guard !spec.checksVolumesBeforeStart(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
                 $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty
@@ -33,7 +33,7 @@ extension HostPlacer {
     }
 
     /// The resources that all assignments of this host reserve.
-    package var reserved: PlacementSettings.ResourceRequest {
+    package var reservedResources: PlacementSettings.ResourceRequest {
         var sum = PlacementSettings.ResourceRequest()
         for slot in hostStatus.assignments.keys {
             guard let reserve = specs[slot.workload]?.placement.reserve else { continue }
@@ -45,22 +45,22 @@ extension HostPlacer {
 
     /// Whether the workload has a single instance, and this host has capacity for a second while the first
     /// stops.
-    package func hasRoomBeside(_ name: WorkloadName) -> Bool {
+    package func hasRoomForOverlap(_ name: WorkloadName) -> Bool {
         specs[name].map { $0.count == 1 && resourceShortage(for: $0) == nil } ?? false
     }
 
     /// Returns the live host that checks for image updates. It must have an operator key for the workload.
     ///
     /// - Parameter origin: the host on which the workload was applied, which has any registry credentials.
-    package func updater(of name: WorkloadName, preferring origin: String?) -> String? {
-        let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayOperate(name) }.map(\.host)
+    package func imageUpdateHost(of name: WorkloadName, preferring origin: String?) -> String? {
+        let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayDeploy(name) }.map(\.host)
         return able.first { $0 == origin }
             ?? able.min { HostRanking.rank($0, for: Slot(name)) < HostRanking.rank($1, for: Slot(name)) }
     }
 
     /// Describes the resource that is lacking for one more instance; nil if there is room.
     func resourceShortage(for spec: PlacedSpec) -> String? {
-        let used = reserved
+        let used = reservedResources
         let need = spec.placement.reserve
         if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {
             let free = hostStatus.capacity.memory - min(used.memory, hostStatus.capacity.memory)

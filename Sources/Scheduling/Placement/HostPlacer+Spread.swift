@@ -19,7 +19,7 @@ extension HostPlacer {
             // Cancel the handover if no other host accepts the slot in time.
             let hasTimedOut = !isTaken && now - since >= Limits.unstartedDuration
             guard isCurrent != true || hasTimedOut else {
-                if !isTaken { wake(at: since + Limits.unstartedDuration) }
+                if !isTaken { scheduleDecision(at: since + Limits.unstartedDuration) }
                 return
             }
             handover = nil
@@ -27,10 +27,10 @@ extension HostPlacer {
         }
         guard !knowledge.living.isEmpty, hostStatus.assignments.count > 1 else { return }
         let due = max(nextRebalanceAt ?? now, knowledge.changedAt + Limits.steadyDuration)
-        guard due <= now else { return wake(at: due) }
+        guard due <= now else { return scheduleDecision(at: due) }
         nextRebalanceAt = now + Limits.rebalanceInterval
-        wake(at: now + Limits.rebalanceInterval)
-        let crowded = livingHosts.compactMap { host in surplus(of: host).map { (host.host, $0) } }
+        scheduleDecision(at: now + Limits.rebalanceInterval)
+        let crowded = livingHosts.compactMap { host in surplusInstance(of: host).map { (host.host, $0) } }
         let isQuiet = livingHosts.allSatisfy { host in
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
@@ -43,15 +43,16 @@ extension HostPlacer {
     }
 
     /// Returns an instance on `host` that could move to a host with at least two fewer instances of its workload.
-    private func surplus(of host: HostStatus) -> Slot? {
+    private func surplusInstance(of host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
             guard let spec = specs[name], spec.mayMove, let slot = slots.max() else { continue }
             let all = instances(of: spec)
             guard all.count == Int(spec.count),
                 all.allSatisfy({
-                    $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == spec.version
-                        && !$0.claim.signs.contains(.once)
+                    $0.claim.standing == .ready && $0.claim.hasProvedStable
+                        && $0.claim.version == spec.version
+                        && !$0.claim.flags.contains(.once)
                 })
             else { continue }
             guard let target = handoverTarget(for: slot, spec),

@@ -29,8 +29,8 @@ import Workloads
 
 package struct HostPlacer: Sendable {
     /// The local host's current state, as input to `decide`.
-    package struct Facts: Sendable {
-        package var duty = HostStatus.Duty.open
+    package struct LocalHostState: Sendable {
+        package var duty = HostStatus.SchedulingStatus.open
         package var capacity = PlacementSettings.ResourceRequest()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
@@ -51,16 +51,16 @@ package struct HostPlacer: Sendable {
         /// Workloads that mount a local project directory. Their first instance prefers this host, where
         /// edits are visible immediately.
         package var withLiveFiles: Set<WorkloadName> = []
-        package var setbacks: [Setback] = []
+        package var setbacks: [DeploymentSetback] = []
         /// Workloads that a lease keeps from running twice.
         package var leased: Set<WorkloadName> = []
-        package var earlier = EarlierHosts()
+        package var earlier = PlainTextOrderHosts()
 
         package init() {}
     }
 
     /// A local instance, as reported by the runner.
-    package struct Launch: Hashable, Sendable {
+    package struct LocalInstance: Hashable, Sendable {
         package enum Standing: Hashable, Sendable {
             case starting
             case ready
@@ -87,7 +87,7 @@ package struct HostPlacer: Sendable {
     }
 
     /// An instruction to the runner to start or stop an instance. It is repeated until the runner's reports show that it was performed.
-    package enum Order: Hashable, Sendable {
+    package enum RunnerInstruction: Hashable, Sendable {
         /// Run the slot with this version of its spec, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
         case end(Slot, why: String)
@@ -103,7 +103,7 @@ package struct HostPlacer: Sendable {
 
     package internal(set) var hostStatus: HostStatus
     var knowledge = DomainKnowledge()
-    var watch: HostWatch
+    var watch: HeartbeatSchedule
     package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
     /// Each workload's slots that are not assigned to a live host, or are being handed over.
     var openSlots: [WorkloadName: [Slot]] = [:]
@@ -133,7 +133,7 @@ package struct HostPlacer: Sendable {
     /// Slots that replace a lost instance and have yet to start.
     var replacements: Set<Slot> = []
     /// The local host's state as of the last call to `decide`.
-    var facts = Facts()
+    var facts = LocalHostState()
     /// The slot being handed over for rebalancing or because of resource pressure.
     var handover: (slot: Slot, since: MonotonicTime)?
     /// When this host next checks whether to rebalance.
@@ -145,12 +145,12 @@ package struct HostPlacer: Sendable {
     private var lastDisconnectedAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` must run again if no update arrives first. A heartbeat may postpone it.
-    package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
+    package var nextDeadline: MonotonicTime? { .earlier(wakesAt, knowledge.nextLivenessDeadline) }
 
     /// - Parameter begun: the wall-clock start time, in milliseconds.
     package init(host: String, begun: UInt64) {
         hostStatus = HostStatus(host: host, begun: begun)
-        watch = HostWatch(number: begun)
+        watch = HeartbeatSchedule(number: begun)
     }
 
     // MARK: Domain state
@@ -158,19 +158,19 @@ package struct HostPlacer: Sendable {
     /// Adds or updates a spec.
     ///
     /// - Parameter isNew: whether it was applied on this host, which then coordinates its placement.
-    package mutating func take(_ spec: PlacedSpec, isNew: Bool = false) {
-        knowledge.take(spec)
+    package mutating func update(_ spec: PlacedSpec, isNew: Bool = false) {
+        knowledge.update(spec)
         if isNew { appliedHere.insert(spec.workload) }
     }
 
     /// Hands a workload over to another placer without stopping its instances.
-    package mutating func release(_ name: WorkloadName) {
-        knowledge.release(name)
+    package mutating func releaseWorkload(_ name: WorkloadName) {
+        knowledge.removeSpec(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
 
     /// Returns whether the instance slot is assigned to this host, or is still unassigned.
-    package func mayGet(_ slot: Slot) -> Bool {
+    package func isAssignedHereOrOpen(_ slot: Slot) -> Bool {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
@@ -182,7 +182,7 @@ package struct HostPlacer: Sendable {
     ///   - requests: the sender's requests for heartbeats; nil from earlier releases.
     /// - Returns: whether the host was considered dead or had sent no heartbeat before.
     @discardableResult
-    package mutating func hear(
+    package mutating func handleHeartbeat(
         _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
         requests: HeartbeatRequests? = nil, at now: MonotonicTime
     ) -> Bool {
@@ -190,23 +190,25 @@ package struct HostPlacer: Sendable {
             handleOwnHeartbeat(beat: beat, at: now)
             return false
         }
-        align(at: now)
+        alignHeartbeat(at: now)
         if let requests {
             knowledge.earlier.remove(host)
-            follow(requests, of: host, at: now)
+            handleHeartbeatRequests(requests, of: host, at: now)
         } else if knowledge.hosts[host] != nil {
             knowledge.earlier.insert(host)
         }
-        return knowledge.hear(host, beat: beat, of: run, usages, at: now)
+        return knowledge.recordHeartbeat(host, beat: beat, of: run, usages, at: now)
     }
 
     /// Forgets a host, unless it has restarted since `time`.
-    package mutating func forget(_ host: String, before time: UInt64) {
-        knowledge.forget(host, before: time)
+    package mutating func removeHost(_ host: String, before time: UInt64) {
+        knowledge.removeHost(host, before: time)
     }
 
     /// Advances this host's start time past `time`, because other hosts ignore its runs up to that time.
-    package mutating func begin(after time: UInt64) { hostStatus.begun = max(hostStatus.begun, time + 1) }
+    package mutating func advanceStartTime(after time: UInt64) {
+        hostStatus.begun = max(hostStatus.begun, time + 1)
+    }
 
     /// Returns the known start time of `host` if it is later than `run`, in which case this host ignores the statuses of `run`.
     ///
@@ -225,8 +227,8 @@ package struct HostPlacer: Sendable {
     package mutating func readmit(_ host: String) -> Bool { knowledge.readmit(host) }
 
     /// Records a host status, unless a newer one is known.
-    package mutating func take(_ other: HostStatus, at now: MonotonicTime) {
-        guard other.host == hostStatus.host else { return knowledge.take(other, at: now) }
+    package mutating func update(_ other: HostStatus, at now: MonotonicTime) {
+        guard other.host == hostStatus.host else { return knowledge.update(other, at: now) }
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
@@ -237,13 +239,13 @@ package struct HostPlacer: Sendable {
     }
 
     /// The statuses of all other known hosts, live or dead.
-    package var others: [HostStatus] { knowledge.hosts.values.map(\.hostStatus) }
+    package var otherHostStatuses: [HostStatus] { knowledge.hosts.values.map(\.hostStatus) }
 
     /// The statuses of all hosts including this one, sorted by name.
-    package var allHosts: [HostStatus] { (others + [hostStatus]).sorted { $0.host < $1.host } }
+    package var allHosts: [HostStatus] { (otherHostStatuses + [hostStatus]).sorted { $0.host < $1.host } }
 
     /// A token that changes whenever another host's status or liveness does.
-    package struct HostMark: Equatable {
+    package struct HostChangeToken: Equatable {
         let host: String
         let run: UInt64
         let number: UInt64
@@ -251,9 +253,9 @@ package struct HostPlacer: Sendable {
     }
 
     /// Returns a token for each other host. The order is stable while the set of hosts is unchanged.
-    package func marks(at now: MonotonicTime) -> [HostMark] {
+    package func hostChangeTokens(at now: MonotonicTime) -> [HostChangeToken] {
         knowledge.hosts.map { host, known in
-            HostMark(
+            HostChangeToken(
                 host: host, run: known.hostStatus.begun, number: known.hostStatus.number,
                 isAlive: knowledge.isAlive(host, at: now))
         }
@@ -277,10 +279,10 @@ package struct HostPlacer: Sendable {
     }
 
     /// Whether other hosts are known, but no heartbeat has arrived from any of them.
-    package var hasHeardNobody: Bool { knowledge.hasHeardNobody }
+    package var hasReceivedNoHeartbeats: Bool { knowledge.hasReceivedNoHeartbeats }
 
     /// The hosts whose instances aren't replaced yet, because many hosts fell silent at once.
-    package var heldHosts: [String] { knowledge.held.keys.sorted() }
+    package var hostsWithDeferredFailover: [String] { knowledge.held.keys.sorted() }
 
     /// When the set of live hosts last changed.
     package var hostsChangedAt: MonotonicTime { knowledge.changedAt }
@@ -289,9 +291,9 @@ package struct HostPlacer: Sendable {
 
     /// Detects that this host was suspended, and then gives the others a grace period. Called on every
     /// heartbeat, including this host's.
-    package mutating func stayAwake(at now: MonotonicTime) {
+    package mutating func detectSuspension(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > Limits.placerSleepDuration {
-            knowledge.wakeUp(at: now)
+            knowledge.resetSilenceTimers(at: now)
             lastDisconnectedAt = now
         }
         awakeAt = now
@@ -306,9 +308,9 @@ package struct HostPlacer: Sendable {
     ///
     /// - Parameter launches: every local instance, in any state.
     package mutating func decide(
-        _ launches: [Slot: Launch], _ facts: Facts, at now: MonotonicTime
-    ) -> [Order] {
-        stayAwake(at: now)
+        _ launches: [Slot: LocalInstance], _ facts: LocalHostState, at now: MonotonicTime
+    ) -> [RunnerInstruction] {
+        detectSuspension(at: now)
         wakesAt = nil
         let before = hostStatus
         hostStatus.duty = facts.duty
@@ -318,7 +320,9 @@ package struct HostPlacer: Sendable {
         hostStatus.details = facts.details
         self.facts = facts
         hostStatus.setbacks = facts.setbacks
-        if hostStatus.duty != before.duty || hostStatus.labels != before.labels { knowledge.doubtAll() }
+        if hostStatus.duty != before.duty || hostStatus.labels != before.labels {
+            knowledge.markAllForRecheck()
+        }
         // Any change of version clears the backoff, even if the failed version returns later.
         failures = failures.filter {
             $0.value.until > now && $0.value.refusal.version == specs[$0.key]?.version
@@ -329,27 +333,27 @@ package struct HostPlacer: Sendable {
             guard let spec = specs[name] else { continue }
             hostStatus.refusals[name] = HostStatus.Refusal(version: spec.version, reason: obstacle)
         }
-        knowledge.noteLiving(at: now)
-        if facts.isNewcomer || knowledge.isAlone { lastDisconnectedAt = now }
+        knowledge.updateLiveness(at: now)
+        if facts.isNewcomer || knowledge.isAwaitingFirstHeartbeat { lastDisconnectedAt = now }
         adopt(launches)
         updateInstanceCounts(isNewcomer: facts.isNewcomer, at: now)
-        var orders: [Order] = []
+        var orders: [RunnerInstruction] = []
         if !facts.isNewcomer {
             rebalance(at: now)
             evictUnderPressure(at: now)
             orders = reconcileAssignments(launches, at: now)
             if hostStatus.assignments != before.assignments {
-                knowledge.doubtChanges(from: before, to: hostStatus)
-                knowledge.noteServing(hostStatus)
+                knowledge.recheckChanges(from: before, to: hostStatus)
+                knowledge.recordServingSlots(hostStatus)
             }
             orders += fillOpenSlots(at: now)
-            holdForNeeds()
+            holdForDependencies()
         }
         if hostStatus != before { hostStatus.number += 1 }
         return orders
     }
 
-    mutating func wake(at time: MonotonicTime) { wakesAt = .earlier(wakesAt, time) }
+    mutating func scheduleDecision(at time: MonotonicTime) { wakesAt = .earlier(wakesAt, time) }
 }
 
 extension Limits {

@@ -58,7 +58,7 @@ extension HostStatus {
 
         package init() {}
 
-        package func mayOperate(_ name: WorkloadName) -> Bool {
+        package func mayDeploy(_ name: WorkloadName) -> Bool {
             operates.contains {
                 (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(name)
                     == true
@@ -171,7 +171,7 @@ extension HostStatus {
 
 extension HostStatus {
     /// Returns whether the host has an instance of the workload that hasn't finished.
-    package func runs(_ name: WorkloadName) -> Bool {
-        assignments.contains { $0.key.workload == name && !$0.value.isOver }
+    package func hasActiveInstance(_ name: WorkloadName) -> Bool {
+        assignments.contains { $0.key.workload == name && !$0.value.hasFinishedRun }
     }
 }

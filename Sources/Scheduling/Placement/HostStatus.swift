@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 package struct HostStatus: Hashable, Sendable {
-    package enum Duty: String, Sendable {
+    package enum SchedulingStatus: String, Sendable {
         case open
         /// The host keeps its instances, but accepts no new ones.
         case cordoned
@@ -36,7 +36,7 @@ package struct HostStatus: Hashable, Sendable {
         package var isOnTrial = false
         /// The instance's explicit flags, or nil if it has the default flags for its `standing`.
         var statedSigns: InstanceFlags?
-        package var signs: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
+        package var flags: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
             self.epoch = epoch
@@ -45,11 +45,11 @@ package struct HostStatus: Hashable, Sendable {
         }
 
         /// Whether the instance has finished its single run, successfully or not. No other host repeats the run.
-        package var isOver: Bool { standing == .completed || signs.contains(.failed) }
+        package var hasFinishedRun: Bool { standing == .completed || flags.contains(.failed) }
         /// Whether the instance is ready or has completed.
         var isServing: Bool { standing != .starting && standing != .ending }
         /// Whether the instance has proved that its version works.
-        var isProved: Bool { isServing && !isOnTrial }
+        var hasProvedStable: Bool { isServing && !isOnTrial }
     }
 
     /// A request that a host run an instance.
@@ -90,7 +90,7 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     /// The desired instance count of an autoscaled workload for which this host is the coordinator.
-    package struct Count: Hashable, Sendable {
+    package struct DesiredInstanceCount: Hashable, Sendable {
         package var number: UInt64
         /// The explanation shown to users.
         package var reason: String
@@ -106,7 +106,7 @@ package struct HostStatus: Hashable, Sendable {
     /// host's statuses.
     package var begun: UInt64
     package var number: UInt64 = 0
-    package var duty = Duty.open
+    package var duty = SchedulingStatus.open
     package var capacity = PlacementSettings.ResourceRequest()
     package var labels: [String: String] = [:]
     /// The named volumes stored on the host, as `NAMESPACE/NAME`.
@@ -115,8 +115,8 @@ package struct HostStatus: Hashable, Sendable {
     /// For each instance slot that this host is placing, the host that it has asked to run it.
     package var reservations: [Slot: Reservation] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
-    package var counts: [WorkloadName: Count] = [:]
-    package var setbacks: [Setback] = []
+    package var counts: [WorkloadName: DesiredInstanceCount] = [:]
+    package var setbacks: [DeploymentSetback] = []
     package var details = Details()
 
     package init(host: String, begun: UInt64) {
@@ -208,7 +208,7 @@ extension HostStatus {
         self.init(host: try fields.text(Key.host, "host"), begun: try fields.unsigned(Key.begun, "begun"))
         number = try fields.unsigned(Key.number, "number")
         // Treat an unknown scheduling status from a later release as cordoned, so that the host gets no new work.
-        duty = Duty(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
+        duty = SchedulingStatus(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
         let amounts = try CBORFields(array: fields[Key.capacity], of: "capacity")
         capacity.memory = try amounts.unsigned(0)
         capacity.processors = try amounts.unsigned(1)
@@ -235,14 +235,15 @@ extension HostStatus {
         }
         for item in try fields.optionalArray(Key.counts, "counts") {
             let row = try CBORFields(array: item, of: "counts")
-            counts[try row.workload(0)] = try Count(number: row.unsigned(2), reason: row.text(3))
+            counts[try row.workload(0)] = try DesiredInstanceCount(
+                number: row.unsigned(2), reason: row.text(3))
         }
-        setbacks = fields.parsableElements(Key.setbacks, as: Setback.init)
+        setbacks = fields.parsableElements(Key.setbacks, as: DeploymentSetback.init)
         details = try Details(fields)
     }
 }
 
-extension PlacedList {
+extension PlacedWorkloadList {
     /// The decoded last statuses of `formerHosts`, omitting those that this release can't decode.
     package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }
 }

@@ -48,10 +48,10 @@ package struct InstanceScaler: Sendable {
     ) {
         guard next <= now else { return }
         next = now + Limits.scalingDuration
-        let measures: [Measure] = [
-            Measure(
+        let measures: [ResourceDemand] = [
+            ResourceDemand(
                 "CPU", range.processor, reserve.processors, usages.map { $0?.processors }),
-            Measure("memory", range.memory, reserve.memory, usages.map { $0?.memory }),
+            ResourceDemand("memory", range.memory, reserve.memory, usages.map { $0?.memory }),
         ].compactMap { $0 }
         // Scale by the resource that needs the most instances.
         guard let most = measures.max(by: { $0.wanted < $1.wanted }) else {
@@ -60,10 +60,12 @@ package struct InstanceScaler: Sendable {
             return
         }
         reason = most.reason
-        settle(range.clamped(most.wanted), range, at: now)
+        applyStabilizedCount(range.clamped(most.wanted), range, at: now)
     }
 
-    private mutating func settle(_ wanted: UInt64, _ range: AutoscalingRange, at now: MonotonicTime) {
+    private mutating func applyStabilizedCount(
+        _ wanted: UInt64, _ range: AutoscalingRange, at now: MonotonicTime
+    ) {
         found.append((now, wanted))
         let longest = max(range.upAfter ?? .seconds(0), range.downAfter ?? .seconds(0))
         found.removeAll { now - $0.time > longest && $0.time != now }
@@ -83,7 +85,7 @@ package struct InstanceScaler: Sendable {
 }
 
 /// All instances' usage of one resource, compared with the target.
-private struct Measure {
+private struct ResourceDemand {
     let wanted: UInt64
     let reason: String
 
@@ -111,7 +113,7 @@ private struct Measure {
         reason =
             reserve > 0
             ? "using \(average * 100 / reserve)% of reserved \(name), target \(aimed * 100 / reserve)%"
-            : "using \(Measure.text(average, name)) of \(name) each, target \(Measure.text(aimed, name))"
+            : "using \(ResourceDemand.text(average, name)) of \(name) each, target \(ResourceDemand.text(aimed, name))"
     }
 
     private static func text(_ amount: UInt64, _ name: String) -> String {

@@ -27,7 +27,7 @@ package struct PlacedSpec: Hashable, Sendable {
         self.placement = placement
     }
 
-    package init(_ work: PlacedList.Work) {
+    package init(_ work: PlacedWorkloadList.PlacedWorkload) {
         self.init(workload: work.workload, version: work.version, placement: work.placement)
         volumes = Set(work.volumes)
         needs = work.needs
@@ -35,7 +35,7 @@ package struct PlacedSpec: Hashable, Sendable {
 
     var count: UInt32 {
         guard !isRemoved, case .number(let number) = placement.count else { return 0 }
-        let wanted = isScaled ? placement.range?.clamped(scaled ?? number) ?? number : number
+        let wanted = isAutoscaled ? placement.range?.clamped(scaled ?? number) ?? number : number
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
@@ -53,13 +53,15 @@ package struct PlacedSpec: Hashable, Sendable {
 
     /// Returns whether `host` is the workload's home host and checks its volumes before each start, which hosts of earlier
     /// releases don't.
-    func isGated(on host: HostStatus) -> Bool { placement.home == host.host && host.details.lineages != nil }
+    func checksVolumesBeforeStart(on host: HostStatus) -> Bool {
+        placement.home == host.host && host.details.lineages != nil
+    }
 
     /// Whether the workload is autoscaled.
-    var isScaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
+    var isAutoscaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
 
     /// Whether any instance should run.
-    var isWanted: Bool { count > 0 || isForEachHost }
+    var shouldRun: Bool { count > 0 || isForEachHost }
 
     var isForEachHost: Bool { !isRemoved && placement.count == .eachHost }
 }

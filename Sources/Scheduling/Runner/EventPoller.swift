@@ -29,7 +29,7 @@ final class EventPoller {
         /// The exit of a volume examination.
         case examination(WorkloadName, pidfd: Int32)
         /// The exit of `mesh image update`.
-        case update(Placing, pidfd: Int32)
+        case update(PlacementContext, pidfd: Int32)
         /// The exit of an alert delivery.
         case delivery(pidfd: Int32)
     }

@@ -8,7 +8,7 @@ import SystemIO
 enum HostShutdown {
     /// Whether systemd is shutting down. False unless systemd started the runner, because only then is the runner signalled for
     /// that reason.
-    static var isNear: Bool {
+    static var isInProgress: Bool {
         guard getenv("INVOCATION_ID") != nil else { return false }
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { return false }

@@ -42,7 +42,7 @@ final class QuiescenceTracker {
     func recordChange(at now: MonotonicTime) { (isQuiescent, changedAt) = (false, now) }
 
     /// Leaves the quiescent state if a file or the clock has changed.
-    private func compare(at now: MonotonicTime) {
+    private func checkForChanges(at now: MonotonicTime) {
         let lead: Int64 = WallTime.current().milliseconds - Int64(now.nanoseconds / 1_000_000)
         if abs(lead - clockLead) > 1_000 { recordChange(at: now) }
         clockLead = lead
@@ -63,25 +63,27 @@ final class QuiescenceTracker {
     /// Returns whether the runner only has to send a heartbeat.
     ///
     /// - Parameter due: the runner's earliest timer.
-    func canSkipReconcile(_ placing: Placing, before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
-        compare(at: now)
+    func canSkipReconcile(_ placing: PlacementContext, before due: MonotonicTime?, at now: MonotonicTime)
+        -> Bool
+    {
+        checkForChanges(at: now)
         // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
         let isTooSoon: Bool =
             now < reconciledAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
         guard isQuiescent || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
             !placing.reports.hasInbox
         else { return false }
-        return MonotonicTime?.earlier(due, placing.next).map({ now < $0 }) != false
+        return MonotonicTime?.earlier(due, placing.nextDeadline).map({ now < $0 }) != false
     }
 
     /// Recomputes the state after a reconcile pass.
     func update(
-        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isBusy: Bool,
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?, isBusy: Bool,
         at now: MonotonicTime
     ) {
         (hasEvent, reconciledAt) = (false, now)
         guard let placing else { return recordChange(at: now) }
-        if case let held = placing.placer.heldHosts, held != heldHosts {
+        if case let held = placing.placer.hostsWithDeferredFailover, held != heldHosts {
             if heldHosts.isEmpty {
                 log(
                     "many hosts became unreachable at once; rescheduling their workloads gradually: "
@@ -99,17 +101,17 @@ final class QuiescenceTracker {
             now - lastChange >= Limits.quiescenceDelay && !isStarting && placing.isSynced(at: now)
             && !placing.probe.isPressureRising && !isBusy
         guard isQuiescent, !wasQuiescent else { return }
-        let paths: MeshPaths = self.paths.withDomain
+        let paths: MeshPaths = self.paths.withCurrentDomain
         let keys: [String] = Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted()
         let watched: [String] =
             [
                 paths.trustBundleFile, paths.policyFile, paths.issuerCertificateFile, paths.replacedFile,
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
-            ] + keys + VolumeUses.watchedPaths(paths)
+            ] + keys + VolumeUsageTimes.watchedPaths(paths)
         guard watched != watchedPaths else { return }
         // Force another reconcile pass, to pick up changes made before these stamps were taken.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
-        placing.probe.expire(at: now)
+        placing.probe.forceMeasurement(at: now)
         areStampsCurrent = false
         guard self.signal == nil, let signal = ChangeSignal() else { return }
         self.signal = signal

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   One thread polls the control socket, its clients, signals, and a pidfd for each launcher. Deployment orders go to a
-//   placer (`Placing`), which assigns instances to this host. InstanceSupervisor decides when each is started,
+//   placer (`PlacementContext`), which assigns instances to this host. InstanceSupervisor decides when each is started,
 //   checked and stopped. Only the runner changes the supervisor; components get a copy, and report back
 //   through results or callbacks.
 //
@@ -26,15 +26,15 @@ package final class Runner {
     private let signals: Int32
     var supervisor = InstanceSupervisor()
     var timetable = Timetable()
-    private var clock = ClockWatch()
+    private var clock = ClockStepDetector()
     /// The placer (scheduler) for this host's local deployment orders.
-    let own: Placing
+    let own: PlacementContext
     /// The placer for the domain's orders, or nil if this host isn't in a domain.
-    var placing: Placing?
+    var placing: PlacementContext?
 
     // Components own their state and have no reference to the runner.
     let poller: EventPoller
-    let instances: InstanceSearch
+    let instances: InstanceLocator
     let dismissal: DismissalWatch
     let relay: StoreConnection
     let monitor: HostMonitor
@@ -45,7 +45,7 @@ package final class Runner {
     let leases: LeaseEnforcer
     let admission: VolumeAdmission
     var startupHold = StartupHold()
-    let carriedVolumes: CarriedVolumes
+    let carriedVolumes: EmbeddedVolumeFiles
     let strandedChanges: StrandedChanges
     let prefetcher: ImagePrefetcher
     let launchWatcher: LaunchWatcher
@@ -54,7 +54,7 @@ package final class Runner {
     let programStops: ProgramStops
     let clients: RunnerClients
     private let sampler = UsageSampler()
-    var volumeUses: VolumeUses
+    var volumeUses: VolumeUsageTimes
     var hostAgent = HostAgentProcess()
     var history: HistoryRecorder { monitor.history }
 
@@ -76,9 +76,9 @@ package final class Runner {
         self.signals = signals
         let paths: MeshPaths = files.paths
         poller = EventPoller(log: log)
-        own = Placing(own: paths, log: log)
-        volumeUses = VolumeUses(paths: paths)
-        instances = InstanceSearch(paths: paths)
+        own = PlacementContext(own: paths, log: log)
+        volumeUses = VolumeUsageTimes(paths: paths)
+        instances = InstanceLocator(paths: paths)
         dismissal = DismissalWatch(paths: paths, log: log)
         relay = StoreConnection(paths: paths, poller: poller, log: log)
         monitor = HostMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
@@ -88,7 +88,7 @@ package final class Runner {
         gateway = GatewayReconciler(instances: instances)
         leases = LeaseEnforcer(paths: paths, log: log)
         admission = VolumeAdmission(launch: launch, poller: poller)
-        carriedVolumes = CarriedVolumes(paths: paths, log: log)
+        carriedVolumes = EmbeddedVolumeFiles(paths: paths, log: log)
         strandedChanges = StrandedChanges(launch: launch)
         prefetcher = ImagePrefetcher(launch: launch, poller: poller)
         launchWatcher = LaunchWatcher(files: files, poller: poller)
@@ -120,7 +120,7 @@ package final class Runner {
     /// Sends the heartbeat and returns true if there is nothing else to do.
     private func sendHeartbeatIfIdle(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
         guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
-        monitor.alerts.stayAwake(at: now)
+        monitor.alerts.detectSuspension(at: now)
         placing.sendHeartbeat(at: now)
         relay.flush(placing, at: now)
         return true
@@ -137,7 +137,7 @@ package final class Runner {
             trimMemoryAt = MonotonicTime.current() + .seconds(5)
         }
         if shutdown.allowsScheduling {
-            clock.look(at: Now.current(), for: &supervisor)
+            clock.retryAfterClockStep(at: Now.current(), for: &supervisor)
             startScheduled()
             sampler.sample(supervisor, own, placing, at: MonotonicTime.current())
         }
@@ -162,8 +162,8 @@ package final class Runner {
 
     private func advanceShutdown(at now: MonotonicTime) {
         switch shutdown.advance(supervisor, placing, at: now) {
-        case .stopAllButStore?: execute(supervisor.close(sparing: .domainStore, at: now))
-        case .stopAll?: execute(supervisor.close(at: now))
+        case .stopAllButStore?: execute(supervisor.stopAll(sparing: .domainStore, at: now))
+        case .stopAll?: execute(supervisor.stopAll(at: now))
         case nil: return
         }
     }
@@ -177,7 +177,7 @@ package final class Runner {
 
     private func isIdle(at now: MonotonicTime) -> Bool {
         guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients.isEmpty,
-            !monitor.alerts.isOn, !admission.isExamining, launchWatcher.draining.isEmpty
+            !monitor.alerts.hasReceivers, !admission.isExamining, launchWatcher.draining.isEmpty
         else {
             idleUntil = nil
             return false
@@ -190,11 +190,13 @@ package final class Runner {
     /// Returns the earliest timer, excluding the domain placer's timers, which heartbeats postpone.
     private func nextDeadline(at now: MonotonicTime) -> MonotonicTime? {
         let times = [
-            supervisor.next, programStops.next, own.next, nextScheduled(at: now), sampler.next, idleUntil,
-            monitor.next(placing, isQuiescent: quiescence.isQuiescent, at: now), hostAgent.next(at: now),
-            placing?.leases.next, gateway.nextCheckAt,
-            launchWatcher.next, recovery.next, shutdown.next(at: now),
-            admission.next, startupHold.end, clock.next(for: supervisor, at: now),
+            supervisor.nextDeadline, programStops.nextKillDeadline, own.nextDeadline,
+            nextScheduleCheck(at: now), sampler.next, idleUntil,
+            monitor.nextDeadline(placing, isQuiescent: quiescence.isQuiescent, at: now),
+            hostAgent.nextWakeTime(at: now),
+            placing?.leases.nextDeadline, gateway.nextCheckAt,
+            launchWatcher.nextDeadline, recovery.nextDeadline, shutdown.nextDeadline(at: now),
+            admission.nextRetryTime, startupHold.end, clock.nextCheckTime(for: supervisor, at: now),
         ]
         return times.compactMap { $0 }.min()
     }
@@ -206,7 +208,8 @@ package final class Runner {
         if isOver { trimMemoryAt = nil }
         let retryAt: MonotonicTime? =
             relay.isBacklogged && relay.token != nil ? now + .milliseconds(100) : nil
-        let next = [due, placing?.next, placing?.beatsAt, trimMemoryAt, retryAt].compactMap { $0 }.min()
+        let next = [due, placing?.nextDeadline, placing?.nextHeartbeatTime, trimMemoryAt, retryAt].compactMap
+        { $0 }.min()
         let left: MonotonicTime.Duration? = next.map { $0 - now }
         // Release memory before a long wait, because handling a timer pages in megabytes of code that an idle runner doesn't need.
         if isOver || trimMemoryAt == nil && left.map({ $0 > .seconds(5) }) != false {
@@ -229,7 +232,7 @@ package final class Runner {
             guard isExitRequested else { return }
             // If only the runner is stopped, it exits and leaves the workloads to the next runner. If the host is shutting down,
             // there is no next runner, so stop them.
-            if !shutdown.isActive, HostShutdown.isNear {
+            if !shutdown.isActive, HostShutdown.isInProgress {
                 shutdown.begin(supervisor, placing, at: MonotonicTime.current())
             } else {
                 shouldExit = true
@@ -243,7 +246,7 @@ package final class Runner {
             if launchWatcher.removeDraining(process) { ChildProcess.wait(for: process, unknown: -1) }
             carriedVolumes.removeUnused(supervisor, own, placing)
         case .exitNotice(let process)?:
-            if let slot = launchWatcher.readExitNotice(of: process, supervisor, staysUp: staysUp) {
+            if let slot = launchWatcher.readExitNotice(of: process, supervisor, staysUp: remainsAvailable) {
                 handleExit(slot, process)
             }
             carriedVolumes.removeUnused(supervisor, own, placing)

@@ -15,7 +15,7 @@ package enum RunnerProgram {
         case []: exit(serve(ready: nil))
         case ["--detach"]: detach()
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
-            exit(DaemonHolder.run(Array(words.dropFirst(2))))
+            exit(DaemonReaper.run(Array(words.dropFirst(2))))
         case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
         case ["--help"], ["-h"]:
             print(usage)
@@ -36,23 +36,24 @@ package enum RunnerProgram {
         // Leave the security profile inherited from `mesh`, because the runner would otherwise pass it on to its preparation steps.
         SecurityModule.leaveGrantingProfile()
         // Never use /run/user, because it is removed when the user's last session ends.
-        let paths = MeshPaths.of(isUsable: { _ in false })
+        let paths = MeshPaths.fromEnvironment(isUsable: { _ in false })
         do throws(RunnerFailure) {
-            try makeOwnDirectory(paths.state)
-            try makeOwnDirectory(paths.runtime)
+            try makePrivateDirectory(paths.state)
+            try makePrivateDirectory(paths.runtime)
             // Resolve the session's paths first, because once the runner's directory exists, all of this user's processes resolve
             // to the runner's runtime directory.
-            let session = MeshPaths.of(isUsable: { Directory.isPrivate($0) })
-            try makeOwnDirectory(paths.runnerDirectory)
-            guard let lock = try lock(paths) else {
+            let session = MeshPaths.fromEnvironment(isUsable: { Directory.isPrivate($0) })
+            try makePrivateDirectory(paths.runnerDirectory)
+            guard let lock = try acquireLock(paths) else {
                 if let ready { _ = write(ready, [1], 1) }
                 return 0
             }
-            try SessionMove.run(from: session, to: paths)
-            let runner: Runner = try makeRunner(paths, holding: lock, on: LinuxPlatform(), log: note) {
+            try SessionRuntimeMigration.run(from: session, to: paths)
+            let runner: Runner = try makeRunner(paths, holding: lock, on: LinuxPlatform(), log: writeLogLine)
+            {
                 () throws(RunnerFailure) in
                 guard let ready else { return }
-                try takeLog(paths.runnerLog)
+                try redirectStderrToLog(paths.runnerLog)
                 _ = write(ready, [1], 1)
                 close(ready)
             }
@@ -74,22 +75,23 @@ package enum RunnerProgram {
     ) throws(RunnerFailure) -> Runner {
         let files = ManagedFiles(paths: paths)
         let launch = Launch(
-            files: files, program: try launcher(), environment: LaunchEnvironment.own(), lock: lock,
+            files: files, program: try launcherPath(), environment: LaunchEnvironment.inheritedVariables(),
+            lock: lock,
             platform: platform)
         let listener: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
-        let signals: Int32 = awaitedSignals()
+        let signals: Int32 = makeSignalDescriptor()
         try whenListening()
         return Runner(files: files, launch: launch, listener: listener, signals: signals, log: log)
     }
 
     /// Takes the runner's lock, or returns nil if another runner is serving. The lock is held until this process exits, and
     /// briefly by launchers that are being started.
-    package static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
+    package static func acquireLock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw RunnerFailure("cannot create \(paths.runnerLock)", code: errno) }
         for _ in 0..<2_000 {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
-            if RunnerSocket.answers(at: paths.runnerSocket) {
+            if RunnerSocket.isListening(at: paths.runnerSocket) {
                 close(lock)
                 return nil
             }
@@ -107,7 +109,7 @@ package enum RunnerProgram {
         return String(decoding: buffer[..<count], as: UTF8.self)
     }
 
-    private static func launcher() throws(RunnerFailure) -> String {
+    private static func launcherPath() throws(RunnerFailure) -> String {
         let own = try ownPath()
         let path = own[..<(own.lastIndex(of: "/") ?? own.startIndex)] + "/mesh-launch"
         guard access(String(path), X_OK) == 0 else {
@@ -116,7 +118,7 @@ package enum RunnerProgram {
         return String(path)
     }
 
-    private static func awaitedSignals() -> Int32 {
+    private static func makeSignalDescriptor() -> Int32 {
         var signals = sigset_t()
         sigemptyset(&signals)
         for signal in [SIGTERM, SIGINT, SIGHUP, SIGIO] { sigaddset(&signals, signal) }
@@ -151,7 +153,7 @@ package enum RunnerProgram {
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)
 
-    private static func takeLog(_ path: String) throws(RunnerFailure) {
+    private static func redirectStderrToLog(_ path: String) throws(RunnerFailure) {
         var status = stat()
         if stat(path, &status) == 0, status.st_size > Limits.runnerLogBytesMaximum {
             rename(path, path + ".1")
@@ -173,10 +175,10 @@ package enum RunnerProgram {
     }
 
     /// Writes a timestamped line to the log, rotating the log if it is too large.
-    private static func note(_ text: String) {
+    private static func writeLogLine(_ text: String) {
         var status = stat()
         if let logPath, fstat(2, &status) == 0, status.st_size > Limits.runnerLogBytesMaximum {
-            try? takeLog(logPath)
+            try? redirectStderrToLog(logPath)
         }
         var now = time(nil)
         var parts = tm()
@@ -206,7 +208,7 @@ package enum RunnerProgram {
 
 extension MeshPaths {
     /// This user's paths, from the environment.
-    fileprivate static func of(isUsable: (String) -> Bool) -> MeshPaths {
+    fileprivate static func fromEnvironment(isUsable: (String) -> Bool) -> MeshPaths {
         func variable(_ name: String) -> String? {
             getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
         }

@@ -62,13 +62,13 @@ package struct BackupRules {
     ///
     /// - Parameter offset: returns the UTC offset of the host's time zone at a given time, in seconds.
     package static func isOwed(
-        _ settings: [BackupSettings], after last: VolumeRecord.Backups, at now: WallTime,
+        _ settings: [BackupSettings], after last: VolumeRecord.BackupStatus, at now: WallTime,
         offset: @escaping @Sendable (Int64) -> Int64
     ) -> Bool {
         if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
             return true
         }
-        guard let since = last.since(at: now) else { return true }
+        guard let since = last.scheduleBaseTime(at: now) else { return true }
         return settings.contains { settings in
             var schedule: Schedule = settings.schedule
             if !schedule.isSet { try? schedule.read("@daily") }

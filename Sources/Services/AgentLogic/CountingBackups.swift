@@ -22,13 +22,13 @@ extension VolumeRecord {
     }
 }
 
-extension VolumeRecord.Backups {
+extension VolumeRecord.BackupStatus {
     /// Returns these backups if they were made at the configured destination with the configured key, and otherwise an empty
     /// record. A host that may not run the service can't compare the location, which is encrypted, and so trusts the home host's
     /// record.
-    package func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
+    package func counting(for settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
-        var fresh = VolumeRecord.Backups()
+        var fresh = VolumeRecord.BackupStatus()
         fresh.location = VolumeRecord.key(of: [settings.repository, settings.usedKeyID])
         return location == fresh.location ? self : fresh
     }

@@ -66,10 +66,10 @@ package struct HomeChoice {
         -> [WorkloadSpec]
     {
         var specs: [WorkloadSpec] = versions.map(\.earlier)
-        var works: [PlacedList.Work] = view.list.works
+        var works: [PlacedWorkloadList.PlacedWorkload] = view.list.works
         for (index, later) in versions.map(\.later).enumerated() {
             specs[index].inheritRoles(of: later)
-            var work = PlacedList.Work(later.workload)
+            var work = PlacedWorkloadList.PlacedWorkload(later.workload)
             (work.placement, work.volumes) = (later.placement, later.volumes)
             works = works.filter { $0.workload != later.workload } + [work]
         }

@@ -17,7 +17,7 @@ package struct LossForecast {
         /// These hosts start the lost instances.
         case restarts(on: [String])
         /// No host accepts some of the lost instances. `left` instances run afterwards.
-        case lacksHost(left: Int, obstacle: HostAnswer?)
+        case lacksHost(left: Int, obstacle: HostPlacementReport?)
         case takesOver(by: String, age: Int?)
         /// The service starts on that host once a user runs `mesh hosts drain --off`. The age is nil for a workload without data.
         case waitsForCommand(on: String, age: Int?)
@@ -105,19 +105,22 @@ package struct LossForecast {
     // MARK: Instances without a home host
 
     private func movedInstances(of lost: HostStatus) -> [Line] {
-        let moves = Dictionary(grouping: placer.successors(of: lost), by: \.slot.workload)
+        let moves = Dictionary(grouping: placer.predictedReplacementHosts(of: lost), by: \.slot.workload)
         return moves.filter { !IdentityPattern.meshOwn.matches($0.key) }.map { name, slots in
             let hosts: [String] = slots.compactMap(\.host)
             guard hosts.count < slots.count else {
                 return Line(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
             }
-            let answers: [HostAnswer] = placer.answers(to: name).filter { $0.verdict != .silent }
+            let answers: [HostPlacementReport] = placer.hostResponses(to: name).filter {
+                $0.verdict != .silent
+            }
             let staying: Int = after.hosts.filter(\.isAlive).reduce(0) { count, host in
                 count + host.hostStatus.assignments.keys.count { $0.workload == name }
             }
             return Line(
                 workload: name,
-                outcome: .lacksHost(left: staying + hosts.count, obstacle: answers.first { !$0.isWilling }))
+                outcome: .lacksHost(
+                    left: staying + hosts.count, obstacle: answers.first { !$0.runsOrCouldRun }))
         }
     }
 
@@ -146,7 +149,7 @@ package struct LossForecast {
     private func takingOver(_ group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
-            after.hosts.contains(where: { $0.isAlive && names.allSatisfy($0.hostStatus.details.mayOperate) })
+            after.hosts.contains(where: { $0.isAlive && names.allSatisfy($0.hostStatus.details.mayDeploy) })
         else { return nil }
         var (controller, local) = (VolumeController(), VolumeController.Local())
         local.operated = Set(names)
@@ -235,7 +238,9 @@ package struct LossForecast {
     /// Marks a service as down if any of its direct or transitive dependencies is down.
     private mutating func inheritFromNeeds() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
-        var rest: [PlacedList.Work] = before.list.works.filter { $0.isWanted && !$0.needs.isEmpty }
+        var rest: [PlacedWorkloadList.PlacedWorkload] = before.list.works.filter {
+            $0.shouldRun && !$0.needs.isEmpty
+        }
         while let (index, need) = rest.indices.lazy.compactMap({ index -> (Int, StartDependency)? in
             rest[index].needs.first { $0.condition != .completed && down.contains($0.workload) }.map {
                 (index, $0)

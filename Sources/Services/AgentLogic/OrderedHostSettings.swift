@@ -4,8 +4,8 @@ import Orders
 import Placement
 
 package struct OrderedHostSettings: Equatable {
-    /// The raw value of a `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
-    package var duty: String = HostStatus.Duty.open.rawValue
+    /// The raw value of a `HostStatus.SchedulingStatus`, or `PlacementOrder.removedDuty`.
+    package var duty: String = HostStatus.SchedulingStatus.open.rawValue
     package var labels: [String: String] = [:]
 
     /// The last order takes precedence over the host's status, because an absent host hasn't confirmed that order.

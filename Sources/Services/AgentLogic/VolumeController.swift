@@ -317,7 +317,7 @@ package struct VolumeController {
     package static func formerVolumes(of group: VolumeGroup, _ local: Local) -> [String] {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {
-                return max(epoch, local.lineages[volume]?.restoredOver ?? 0) < group.epoch
+                return max(epoch, local.lineages[volume]?.epochSupersededByRestore ?? 0) < group.epoch
             }
             guard let record = local.lineages[volume], record.chosenOver == nil else { return false }
             return (record.lineage?.point.epoch ?? 0) < group.epoch

@@ -64,7 +64,7 @@ package struct VolumeCopies {
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
             // Include the epoch that a restore replaced, because a previous home host's volume record has no epoch after a restore.
-            let restored: UInt64 = records.compactMap(\.restoredOver).max() ?? 0
+            let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
             let epoch: UInt64? = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max().map {
                 max($0, started, restored)
             }

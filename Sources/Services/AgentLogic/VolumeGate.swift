@@ -69,7 +69,7 @@ package struct VolumeGate {
 
     /// Assigns a lineage to a volume without a record: a new one, one of an earlier release, or one whose record was lost.
     /// Returns a hold if its data seems to be missing.
-    private func identify(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.Hold? {
+    private func identify(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.StartBlocker? {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = Lineage(id: marker.id, point: marker.point)
             record.marked = marker.point
@@ -85,7 +85,7 @@ package struct VolumeGate {
         return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
     }
 
-    private func recognize(_ record: inout LineageRecord) -> LineageRecord.Hold? {
+    private func recognize(_ record: inout LineageRecord) -> LineageRecord.StartBlocker? {
         let holder: String = others.first(where: \.isCopy)?.host ?? ""
         guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
         if let marked = record.marked, let lineage = record.lineage {
@@ -106,7 +106,7 @@ package struct VolumeGate {
     }
 
     /// Returns a hold if another copy of the volume has writes that this directory lacks, unless that copy was explicitly overruled.
-    private func rival(of record: LineageRecord) -> LineageRecord.Hold? {
+    private func rival(of record: LineageRecord) -> LineageRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {
             guard let lineage = other.lineage, !own.descends(from: lineage),

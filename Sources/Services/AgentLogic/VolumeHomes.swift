@@ -8,7 +8,7 @@ import Workloads
 package struct VolumeHomes {
     /// The home hosts of each volume. A volume has several only in a `VolumeSplit`.
     private var homes: [String: Set<String>] = [:]
-    private var ordered: [WorkloadName: PlacedList.Work] = [:]
+    private var ordered: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:]
     private var applied: [WorkloadName: WorkloadSpec] = [:]
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
@@ -21,10 +21,10 @@ package struct VolumeHomes {
     var chosen: [String: Int] = [:]
 
     /// - Parameter applied: the specs that are about to be deployed, without the volumes that mesh generates.
-    package init(standing works: [PlacedList.Work], applied: [WorkloadSpec]) {
-        for work in works where !work.home.isEmpty {
+    package init(standing works: [PlacedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
+        for work in works where !work.homeHost.isEmpty {
             ordered[work.workload] = work
-            note(work.volumes, on: work.home)
+            note(work.volumes, on: work.homeHost)
         }
         update(applied)
     }
@@ -108,15 +108,15 @@ package struct VolumeHomes {
         var group = HomeGroup(Array(found.values))
         let volumes: Set<String> = Set(group.volumes)
         for work in ordered.values where !volumes.isDisjoint(with: work.volumes) {
-            if found[work.workload] != nil { group.currentHomes.insert(work.home) }
-            if applied[work.workload] == nil { group.others[work.workload] = work.home }
+            if found[work.workload] != nil { group.currentHomes.insert(work.homeHost) }
+            if applied[work.workload] == nil { group.others[work.workload] = work.homeHost }
         }
         group.others[spec.workload] = nil
         return group
     }
 
     private func home(of name: WorkloadName, with volume: String) -> String? {
-        ordered[name].flatMap { $0.volumes.contains(volume) ? $0.home : nil }
+        ordered[name].flatMap { $0.volumes.contains(volume) ? $0.homeHost : nil }
     }
 
     private func areApart(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool {

@@ -15,11 +15,11 @@ package struct VolumeSplit: Equatable, Sendable {
 
     package var hosts: [String] { users.keys.sorted() }
 
-    package static func all(in works: [PlacedList.Work]) -> [VolumeSplit] {
+    package static func all(in works: [PlacedWorkloadList.PlacedWorkload]) -> [VolumeSplit] {
         var users: [String: [String: [WorkloadName]]] = [:]
-        for work in works.sorted(by: { $0.workload < $1.workload }) where !work.home.isEmpty {
+        for work in works.sorted(by: { $0.workload < $1.workload }) where !work.homeHost.isEmpty {
             for volume in Set(work.volumes) {
-                users[volume, default: [:]][work.home, default: []].append(work.workload)
+                users[volume, default: [:]][work.homeHost, default: []].append(work.workload)
             }
         }
         // Ignore generated volumes, because mesh writes the same content into them on each host.
@@ -35,7 +35,7 @@ extension VolumeView {
     /// names another home host for the volume, because a second volume of that name would result.
     package func mayCreate(_ volume: String, in epoch: UInt64) -> Bool {
         !list.works.contains { work in
-            !["", list.host].contains(work.home) && work.placement.data.epoch >= epoch
+            !["", list.host].contains(work.homeHost) && work.placement.data.epoch >= epoch
                 && work.volumes.contains(volume)
         }
     }

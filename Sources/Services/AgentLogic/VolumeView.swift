@@ -27,7 +27,7 @@ package struct ViewedHost: Sendable {
 }
 
 package struct VolumeView {
-    package let list: PlacedList
+    package let list: PlacedWorkloadList
     /// All hosts except those that were declared off or removed.
     package let hosts: [ViewedHost]
     /// When each host was last seen, and the current time, in seconds since 1970.
@@ -35,7 +35,7 @@ package struct VolumeView {
     let now: Int
     private let former: [HostStatus]
 
-    package init(_ list: PlacedList, hosts: [ViewedHost], seen: [String: Int], now: Int) {
+    package init(_ list: PlacedWorkloadList, hosts: [ViewedHost], seen: [String: Int], now: Int) {
         self.list = list
         self.hosts = hosts
         // Prefer the time of the last heartbeat, because a node considers a host present until their connection times out, which
@@ -50,9 +50,9 @@ package struct VolumeView {
 
     /// Returns the view that the other hosts would have after missing `lost` for the duration of a lease, before any lease is renewed.
     func without(_ lost: String) -> VolumeView {
-        var list: PlacedList = self.list
+        var list: PlacedWorkloadList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
-            ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.home))
+            ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.homeHost))
         }
         let others: [ViewedHost] = hosts.map { host in
             var status: HostStatus = host.hostStatus
@@ -141,12 +141,12 @@ package struct VolumeView {
             status(of: host)?.details.lineages?[volume]?.lineage?.id
         }
         let keys = Set(
-            list.works.filter { $0.home == list.host && $0.volumes.contains(where: volumes.contains) }
+            list.works.filter { $0.homeHost == list.host && $0.volumes.contains(where: volumes.contains) }
                 .map(\.placement.data.group)
         ).subtracting([""])
-        for work in list.works where work.home != list.host && work.placement.data.epoch > epoch {
+        for work in list.works where work.homeHost != list.host && work.placement.data.epoch > epoch {
             for volume in volumes where keys.contains(work.placement.data.group) {
-                guard let there = status(of: work.home)?.details.lineages?[volume],
+                guard let there = status(of: work.homeHost)?.details.lineages?[volume],
                     there.chosenOver.map({ $0 >= epoch }) == true,
                     there.lineage?.id == id(of: volume, on: list.host)
                 else { continue }
@@ -156,8 +156,8 @@ package struct VolumeView {
                 guard let own = id(of: volume, on: list.host) else { continue }
                 // The order may arrive before the status that shows the volume on its new home.
                 let isUntold: Bool =
-                    status(of: work.home)?.details.lineages.map { $0[volume] == nil } ?? false
-                if isUntold || own == id(of: volume, on: work.home) { return true }
+                    status(of: work.homeHost)?.details.lineages.map { $0[volume] == nil } ?? false
+                if isUntold || own == id(of: volume, on: work.homeHost) { return true }
             }
         }
         return false
@@ -174,7 +174,7 @@ package struct VolumeView {
     }
 }
 
-extension PlacedList {
+extension PlacedWorkloadList {
     /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
     package func lease(of name: WorkloadName, _ hosts: [ViewedHost]) -> LeaseView? {
         guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
@@ -186,7 +186,7 @@ extension PlacedList {
             living[host.hostStatus.host] = host.hostStatus.details.leases[name]
         }
         return LeaseView(
-            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.home), living: living,
+            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.homeHost), living: living,
             off: Set(formerStatuses.map(\.host)))
     }
 }
@@ -213,7 +213,7 @@ extension [ViewedHost] {
         let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
             host.hostStatus.details.generation < HostStatus.Details.projectsGeneration
-                && names.contains(where: host.hostStatus.details.mayOperate)
+                && names.contains(where: host.hostStatus.details.mayDeploy)
         }
         return hasEarlierOperator || invited.count(where: \.isAlive) * 2 == invited.count ? self : invited
     }

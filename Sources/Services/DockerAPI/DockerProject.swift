@@ -54,7 +54,7 @@ struct DockerProject {
         let named = Set(found.keys.map(\.workload))
         for work in works where work.workload.namespace == namespace && !named.contains(work.workload) {
             var absent = DockerContainer(Slot(work.workload))
-            absent.state = work.isWanted ? .created : .exited
+            absent.state = work.shouldRun ? .created : .exited
             found[absent.slot] = absent
         }
         let table = try? FileContent.read(instanceDirectory + "/" + MeshPaths.addressesName, atMost: 16 << 20)
@@ -81,7 +81,9 @@ struct DockerProject {
         let claimed = status.assignments.filter {
             $0.key.workload.namespace == namespace && !slots.contains($0.key)
         }
-        return (told.map { DockerProject.container($0.row(at: now)) } + claimed.map(DockerProject.container))
+        return
+            (told.map { DockerProject.container($0.managedWorkload(at: now)) }
+            + claimed.map(DockerProject.container))
             .map {
                 var container = $0
                 container.host = status.host
@@ -120,7 +122,7 @@ struct DockerProject {
 
     private static func container(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
         var container = DockerContainer(slot)
-        let signs = claim.signs
+        let signs = claim.flags
         if claim.standing == .completed {
             (container.state, container.exitCode) = (.exited, signs.contains(.succeeded) ? 0 : 1)
         } else if signs.contains(.started) || claim.standing == .ending {

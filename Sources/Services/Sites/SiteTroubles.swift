@@ -13,11 +13,11 @@ enum SiteTroubles {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
         var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallTime.currentSeconds()) }
         if plan.isWanted, status.problem ?? status.signingProblem != nil {
-            troubles.append(Trouble(.site, on: "", "run mesh check on that host for details"))
+            troubles.append(AlertCondition(.site, on: "", "run mesh check on that host for details"))
         }
         for route in plan.routes where plan.isWanted && status.refused[route.id] != nil {
             troubles.append(
-                Trouble(
+                AlertCondition(
                     .site, route.site.names[0], on: "",
                     "Caddy rejected the site; run mesh site list for details")
             )
@@ -26,7 +26,7 @@ enum SiteTroubles {
     }
 
     private static func trouble(of name: String, _ plan: SitePlan, _ store: SiteStore, at now: Int)
-        -> Trouble?
+        -> AlertCondition?
     {
         var (end, warning, advice) = (0, SiteReport.warningSeconds, "replace its files, and apply again")
         switch plan.issuer(of: name) {
@@ -39,7 +39,7 @@ enum SiteTroubles {
             guard let order = CertificateOrder(plan.subject(of: name), in: plan) else { return nil }
             guard let held = store[.certificate, order.name] else {
                 return order.failure(in: store).map { _ in
-                    Trouble(
+                    AlertCondition(
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }
             }
@@ -50,7 +50,7 @@ enum SiteTroubles {
             advice = "it wasn't renewed in time"
         }
         guard end - now < warning else { return nil }
-        return Trouble(
+        return AlertCondition(
             .certificate, "site \(name)", on: "", "it expires at \(WallTime.rfc3339(seconds: end)); \(advice)"
         )
     }

@@ -36,9 +36,10 @@ package enum VolumeChecks {
 
     /// Reports volumes with several home hosts, and protected volumes with none, which a rollback in release 0.3.0 could cause.
     private static func homes(_ paths: MeshPaths) -> [Finding] {
-        let works: [PlacedList.Work] = (try? DomainHosts.ofVolumes(paths)?.placed().works) ?? []
-        let homeless: [PlacedList.Work] = works.filter {
-            $0.home.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
+        let works: [PlacedWorkloadList.PlacedWorkload] =
+            (try? DomainHosts.ofVolumes(paths)?.placed().works) ?? []
+        let homeless: [PlacedWorkloadList.PlacedWorkload] = works.filter {
+            $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
         }
         return VolumeSplit.all(in: works).map { .bad("volumes", $0.error.what, fix: $0.error.fix) }
@@ -66,7 +67,7 @@ package enum VolumeChecks {
     private static func paused(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
-            ((try? hosts.placed().works) ?? []).filter { !$0.isWanted }.compactMap { work -> Finding? in
+            ((try? hosts.placed().works) ?? []).filter { !$0.shouldRun }.compactMap { work -> Finding? in
                 guard let order = try? hosts.acceptedOrder(.order(work.workload)), order.isPause else {
                     return nil
                 }

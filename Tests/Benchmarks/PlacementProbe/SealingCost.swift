@@ -43,9 +43,9 @@ enum SealingCost {
         for _ in 0..<rounds {
             var all = keys.map { _ in OrderSealing(seed: random()) }
             for host in all.indices {
-                all[host].use(keys[host], trust, at: now)
-                for (key, value) in all[host].takeRecords() {
-                    for hearer in 0...min(host, 1) { all[hearer].hear(record: value, under: key, at: now) }
+                all[host].updateKeysAndTrust(keys[host], trust, at: now)
+                for (key, value) in all[host].takeUnpublishedRecords() {
+                    for hearer in 0...min(host, 1) { all[hearer].receive(record: value, under: key, at: now) }
                 }
             }
             var values: [[UInt8]] = []
@@ -55,7 +55,7 @@ enum SealingCost {
                 for (order, value) in zip(orders, values) {
                     precondition(
                         all[host].open(value, under: order.key) == order.bytes, "a seal doesn't open")
-                    _ = all[host].repairs(
+                    _ = all[host].keysDueForRepair(
                         held: { _ in order.bytes }, precedes: { _ in false },
                         at: MonotonicTime(nanoseconds: 1))
                 }

@@ -9,7 +9,7 @@ import Workloads
 @Suite("The ledger of alerts")
 struct AlertLedgerTests {
     static let hook = AlertReceiver(.hook, "http://hook/s3cret")
-    static let crash = Trouble(.restarting, "a/web", on: "c", "ended")
+    static let crash = AlertCondition(.restarting, "a/web", on: "c", "ended")
 
     /// Three managers, and the messages that the hook has taken.
     private struct World {
@@ -19,7 +19,7 @@ struct AlertLedgerTests {
 
         /// Runs the hosts of one partition for a while; they consider the others lost.
         mutating func run(
-            _ part: [String], _ troubles: [Trouble] = [], reaching: Set<String> = ["a", "b", "c"]
+            _ part: [String], _ troubles: [AlertCondition] = [], reaching: Set<String> = ["a", "b", "c"]
         ) {
             for host in Array(repeating: part, count: 6).joined() {
                 var view = AlertLedger.View(host: host)
@@ -27,17 +27,18 @@ struct AlertLedgerTests {
                 for other in ledgers.keys.sorted() {
                     if part.contains(other) { view.living[other] = 1 } else { view.silent[other] = 1 }
                 }
-                view.troubles = troubles + view.silent.keys.sorted().map { Trouble(.hostLost, on: $0, "") }
+                view.troubles =
+                    troubles + view.silent.keys.sorted().map { AlertCondition(.hostLost, on: $0, "") }
                 var ledger = ledgers[host] ?? AlertLedger()
                 for other in part { ledger.merge(ledgers[other] ?? AlertLedger()) }
                 now = now + .seconds(1)
-                ledger.review(view, for: [hook], at: now)
-                if let message = ledger.next(for: hook, view) {
+                ledger.updateIncidents(view, for: [hook], at: now)
+                if let message = ledger.nextMessage(for: hook, view) {
                     if reaching.contains(host) {
                         sent.append("\(host): \(message.title)")
-                        ledger.delivered(message)
+                        ledger.recordDelivery(message)
                     } else {
-                        ledger.failed(message, view)
+                        ledger.recordFailedDelivery(message, view)
                     }
                 }
                 ledgers[host] = ledger
@@ -86,8 +87,8 @@ struct AlertLedgerTests {
     @Test("the ledger holds a limited number of incidents")
     func limit() {
         var (ledger, view) = (AlertLedger(), AlertLedger.View(host: "a"))
-        view.troubles = (0...Limits.incidentsMaximum).map { Trouble(.failed, "a/w\($0)", on: "a", "") }
-        ledger.review(view, for: [Self.hook], at: JournalTests.begin)
+        view.troubles = (0...Limits.incidentsMaximum).map { AlertCondition(.failed, "a/w\($0)", on: "a", "") }
+        ledger.updateIncidents(view, for: [Self.hook], at: JournalTests.begin)
         #expect(ledger.incidents.count == Limits.incidentsMaximum)
     }
 
@@ -135,7 +136,7 @@ struct AlertLedgerTests {
         "history-and-alerts",
         { bytes in
             if var page = HistoryPage(canonical: bytes) {
-                page.open(by: SealKey(of: AlertLedgerTests.key(1)))
+                page.decryptOutputs(by: SealKey(of: AlertLedgerTests.key(1)))
                 var journal = Journal()
                 for entry in page.entries { journal.add(entry) }
             }
@@ -143,7 +144,8 @@ struct AlertLedgerTests {
             _ = (try? CBOR(canonical: bytes)).flatMap(HostReport.init)
             guard var ledger = AlertStatus(canonical: bytes)?.ledger else { return }
             ledger.merge(ledger)
-            ledger.review(AlertLedger.View(host: "a"), for: [AlertLedgerTests.hook], at: JournalTests.begin)
+            ledger.updateIncidents(
+                AlertLedger.View(host: "a"), for: [AlertLedgerTests.hook], at: JournalTests.begin)
         }
     )
 
@@ -152,11 +154,11 @@ struct AlertLedgerTests {
         var (status, settings, view) = (AlertStatus(), AlertSettings(), AlertLedger.View(host: "a"))
         view.troubles = [AlertLedgerTests.crash]
         settings.receivers = [AlertLedgerTests.hook]
-        status.ledger.review(view, for: settings.receivers, at: JournalTests.begin)
+        status.ledger.updateIncidents(view, for: settings.receivers, at: JournalTests.begin)
         let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
         let reader = SealKey(of: AlertLedgerTests.key(1)).publicKey
         let seeds = [
-            page.shared(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
+            page.published(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
             settings.encoded(),
             HostReport(revision: 1, troubles: view.troubles).item.encoded(),
         ]
@@ -166,7 +168,8 @@ struct AlertLedgerTests {
     @Test("pauses grow after refusals and follow Retry-After, and stay short during an outage")
     func pauses() {
         func pause(_ failure: DeliveryFailure, _ failures: UInt64, retryAfter: Int? = nil) -> Double {
-            DeliveryFailure.read(exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures).pause
+            DeliveryFailure.decode(exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures)
+                .pause
                 .seconds
         }
         #expect([1, 5, 99].map { pause(.login, $0) } == [2, 32, 4_096] && pause(.unreachable, 99) == 5)

@@ -23,7 +23,7 @@ import Workloads
         "a drained or cordoned home starts a service whose volume it has, and no other",
         arguments: [true, false])
     func home(hasVolume: Bool) {
-        for duty in [HostStatus.Duty.drained, .cordoned] {
+        for duty in [HostStatus.SchedulingStatus.drained, .cordoned] {
             var world = world(seed: 1)
             var spec = PlacedSpec(workload: name, version: 1)
             spec.volumes = ["shop/data"]

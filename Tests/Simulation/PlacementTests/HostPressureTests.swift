@@ -9,7 +9,7 @@ import Workloads
 
 @Suite("Pressure") struct HostPressureTests {
     private struct Host {
-        var watch = PressureWatch()
+        var watch = PressureMonitor()
         var now = MonotonicTime(nanoseconds: 0)
 
         /// With a disk and a memory of 10,000 MiB each.
@@ -17,7 +17,7 @@ import Workloads
         mutating func read(
             _ seconds: Int, disk: UInt64 = 5_000, memory: UInt64 = 5_000, stall: String? = "0.00"
         ) -> HostPressure? {
-            var reading = PressureWatch.Reading()
+            var reading = PressureMonitor.Reading()
             reading.diskFree = disk << 20
             reading.diskTotal = 10_000 << 20
             reading.read(
@@ -26,7 +26,7 @@ import Workloads
                     ?? "")
             for _ in 0..<seconds {
                 now = now + .seconds(1)
-                watch.note(reading, at: now)
+                watch.record(reading, at: now)
             }
             return watch.pressure
         }

@@ -28,10 +28,11 @@ import Testing
             var placer = HostPlacer(host: "a", begun: 1)
             let now = MonotonicTime(nanoseconds: 0)
             for name in ["b", "c", "d", "e", "f", "g"] {
-                placer.take(HostPlacer(host: name, begun: 1).hostStatus, at: now)
+                placer.update(HostPlacer(host: name, begun: 1).hostStatus, at: now)
             }
-            placer.hear("b", beat: 2, requests: requests, at: now)
-            precondition(placer.beat(at: now) != nil && !placer.isAlive("b", at: now + .seconds(30)))
+            placer.handleHeartbeat("b", beat: 2, requests: requests, at: now)
+            precondition(
+                placer.makeHeartbeatIfDue(at: now) != nil && !placer.isAlive("b", at: now + .seconds(30)))
         }
     )
 

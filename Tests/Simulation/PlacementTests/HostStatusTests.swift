@@ -20,7 +20,7 @@ struct HostStatusTests {
         hostStatus.volumes = ["shop/data"]
         hostStatus.assignments[Slot(web, 2)] = HostStatus.Assignment(
             epoch: 4, version: .max, standing: .ready)
-        hostStatus.counts[web] = HostStatus.Count(number: 3, reason: "they use 80% of 70%")
+        hostStatus.counts[web] = HostStatus.DesiredInstanceCount(number: 3, reason: "they use 80% of 70%")
         hostStatus.details.volumeTimes = ["shop/data": 5]
         hostStatus.details.operates = ["shop/*"]
         hostStatus.details.own = [web]
@@ -29,8 +29,9 @@ struct HostStatusTests {
         hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
         hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true
         hostStatus.setbacks = [
-            Setback(web, version: 9, .ended("exit code 3")), Setback(web, version: 8, .overridden(by: "b")),
-            Setback(web, version: 7, .notUpdated("no registry")),
+            DeploymentSetback(web, version: 9, .ended("exit code 3")),
+            DeploymentSetback(web, version: 8, .overridden(by: "b")),
+            DeploymentSetback(web, version: 7, .notUpdated("no registry")),
         ]
         hostStatus.details.pressure = HostPressure(.memory, isAcute: true)
         let line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: web)

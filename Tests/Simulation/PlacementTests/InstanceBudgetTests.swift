@@ -111,7 +111,7 @@ struct InstanceBudgetTests {
                 world.run(for: .milliseconds(10))
                 fewest = min(fewest, ready(world))
                 said.formUnion(
-                    world.hosts[0].placer.answers(to: specs[2].workload).flatMap(\.waits))
+                    world.hosts[0].placer.hostResponses(to: specs[2].workload).flatMap(\.waits))
             }
             #expect(fewest == 2 && world.tally.doubled.isEmpty, "seed \(seed): \(fewest)")
             #expect(world.hosts[3].programs.count == 3, "seed \(seed): \(world.shortcomings)")
@@ -134,7 +134,7 @@ struct InstanceBudgetTests {
         world.apply(spec, on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[0].programs.count == 1 && world.tally.ends == 0)
-        let says = world.hosts[1].placer.answers(to: spec.workload).flatMap(\.waits)
+        let says = world.hosts[1].placer.hostResponses(to: spec.workload).flatMap(\.waits)
         #expect(says.contains { $0.isPermanent }, "\(says)")
     }
 }

@@ -112,7 +112,7 @@ struct InstanceScalerTests {
             world.work[name] = 1_700
             world.run(for: .seconds(40))
             #expect(running() == 5, "seed \(seed)")
-            let said = world.hosts.map { $0.placer.scale(of: name) ?? "" }
+            let said = world.hosts.map { $0.placer.scalingDescription(of: name) ?? "" }
             #expect(said.allSatisfy { $0.hasPrefix("5 instances (min 2, max 6): using 68%") }, "\(said)")
             let deciding = try #require(world.hosts.firstIndex { $0.placer.hostStatus.counts[name] != nil })
             #expect(world.hosts.count { $0.placer.hostStatus.counts[name] != nil } == 1)

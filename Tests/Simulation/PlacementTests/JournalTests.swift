@@ -66,7 +66,7 @@ struct JournalTests {
     func absorption() {
         var journal = Journal()
         journal.add(Self.entry("a/web", "new", after: 9))
-        for _ in 0..<2 { journal.absorb([Self.entry("a/web", "old", after: 1)], of: 5) }
+        for _ in 0..<2 { journal.importEntries([Self.entry("a/web", "old", after: 1)], of: 5) }
         #expect(all(journal).map(\.text) == ["old", "new"])
     }
 
@@ -75,23 +75,23 @@ struct JournalTests {
         let readers = (1...3).map { SealKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
         let bytes = HistoryPage(entries)
-            .shared(by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32))
+            .published(by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32))
             .encoded()
         #expect(!String(decoding: bytes, as: UTF8.self).contains("hunter2"))
         for (reader, output) in zip(readers, ["hunter2", "hunter2", ""]) {
             var page = try #require(HistoryPage(canonical: bytes))
-            page.open(by: reader)
+            page.decryptOutputs(by: reader)
             #expect(page.entries.map(\.output) == [output] && page.isSealed == output.isEmpty)
         }
     }
 
     @Test("keys that lead out of the history's directory name no page")
     func keys() {
-        #expect(HistoryPage.place(of: HistoryPage.key(of: "b", 127))?.number == 127)
+        #expect(HistoryPage.hostAndPageNumber(of: HistoryPage.key(of: "b", 127))?.number == 127)
         for key in [
             "history:../1", "history:b/128", "history:b/-1", "history:/1", "history:b/1/2", "sheet:b/1",
         ] {
-            #expect(HistoryPage.place(of: key) == nil, "\(key)")
+            #expect(HistoryPage.hostAndPageNumber(of: key) == nil, "\(key)")
         }
     }
 

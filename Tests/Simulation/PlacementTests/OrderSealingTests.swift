@@ -59,12 +59,12 @@ private struct SealedDomain {
         var own = try keys(host, names, by: signer)
         if operates { own.append(try #require(ReaderKey(Self.pair(2), try operatorCertificate()))) }
         var sealing = hosts[host] ?? OrderSealing(seed: Self.pair(of: host).publicKey.bytes)
-        sealing.use(own, trust, at: JournalTests.begin)
-        records += sealing.takeRecords()
+        sealing.updateKeysAndTrust(own, trust, at: JournalTests.begin)
+        records += sealing.takeUnpublishedRecords()
         hosts[host] = sealing
         for name in hosts.keys {
             for (key, value) in records {
-                hosts[name]?.hear(record: value, under: key, at: JournalTests.begin)
+                hosts[name]?.receive(record: value, under: key, at: JournalTests.begin)
             }
         }
     }
@@ -111,7 +111,7 @@ private struct SealedDomain {
     {
         let living = Set(hosts.keys)
         return living.sorted().filter { host in
-            hosts[host]?.repairs(
+            hosts[host]?.keysDueForRepair(
                 held: { _ in order }, precedes: { $0 < host && living.contains($0) },
                 at: Self.start + duration)
                 == [Self.key]
@@ -132,8 +132,8 @@ extension [UInt8] {
         let (value, read) = try domain.write(order, on: "a")
         #expect(order.hasSecret && !value.hasSecret)
         #expect(read == ["a": order, "b": order, "g": value, "x": value])
-        let whole = try domain.trust.read(order)
-        let outline = try domain.trust.read(value)
+        let whole = try domain.trust.decodeVerified(order)
+        let outline = try domain.trust.decodeVerified(value)
         #expect(outline.version == whole.version && outline.spec?.isOutline == true)
         #expect(
             outline.spec?.placement.count == .number(3) && outline.spec?.placement.data.backup?.host == "g")
@@ -164,7 +164,7 @@ extension [UInt8] {
         #expect(domain.repairers(order, after: .milliseconds(300)) == ["b"])
         let (value, read) = try domain.write(order, on: "b")
         #expect(read == ["b": order, "c": order, "g": value])
-        #expect(try domain.trust.read(value).spec?.isOutline == true)
+        #expect(try domain.trust.decodeVerified(value).spec?.isOutline == true)
         #expect(domain.repairers(order, after: .seconds(5)).isEmpty)
     }
 
@@ -188,7 +188,7 @@ extension [UInt8] {
             let statuses = ["o", "made-up"].map {
                 (hostStatus: HostStatus(host: $0, begun: 1), isAlive: isAlive)
             }
-            domain.hosts["a"]?.earlier = EarlierHosts(statuses, known: ["o": known], own: "a")
+            domain.hosts["a"]?.earlier = PlainTextOrderHosts(statuses, known: ["o": known], own: "a")
             return try domain.write(try domain.order(), on: "a").value.hasSecret
         }
         #expect(try isPlain("default/*"))
@@ -202,7 +202,7 @@ extension [UInt8] {
         let domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
         status.refusals[SealedDomain.name] = HostStatus.Refusal(version: 1, reason: "hunter2", kind: .failing)
-        status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("hunter2"))]
+        status.setbacks = [DeploymentSetback(SealedDomain.name, version: 1, .ended("hunter2"))]
         var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
         record.backups.trouble = "rest:https://ann:hunter2@example.com"
         status.details.volumeRecords = [record]
@@ -229,7 +229,7 @@ extension [UInt8] {
     func mutations() throws {
         var domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
-        status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("why"))]
+        status.setbacks = [DeploymentSetback(SealedDomain.name, version: 1, .ended("why"))]
         let keys = try domain.keys("b", "default/*")
         let trust = domain.trust
         let record = domain.records[0]
@@ -241,10 +241,11 @@ extension [UInt8] {
             "sealed-orders",
             { bytes in
                 var sealing = OrderSealing(seed: [UInt8](repeating: 1, count: 32))
-                sealing.use(keys, trust, at: JournalTests.begin)
-                sealing.hear(record: bytes, under: record.key, at: JournalTests.begin)
+                sealing.updateKeysAndTrust(keys, trust, at: JournalTests.begin)
+                sealing.receive(record: bytes, under: record.key, at: JournalTests.begin)
                 _ = (sealing.open(bytes, under: SealedDomain.key), sealing.open(status: bytes))
-                _ = sealing.repairs(held: { _ in bytes }, precedes: { _ in false }, at: SealedDomain.start)
+                _ = sealing.keysDueForRepair(
+                    held: { _ in bytes }, precedes: { _ in false }, at: SealedDomain.start)
             }
         )
         try Mutations.check("sealed-orders", of: [property], from: seeds)

@@ -95,7 +95,7 @@ struct PlacementReportTests {
             world.run(for: .seconds(5))
         }
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
-        #expect(world.hosts.allSatisfy { $0.placer.others.count == 2 })
+        #expect(world.hosts.allSatisfy { $0.placer.otherHostStatuses.count == 2 })
     }
 
     // MARK: Changes

@@ -21,8 +21,10 @@ struct ReturningHostTests {
     func ownRun() {
         for (run, isAlive) in [(10, true), (20, false), (nil, true)] as [(UInt64?, Bool)] {
             var placer = HostPlacer(host: "a", begun: 1)
-            placer.take(status(begun: 10), at: time(0))
-            for second in UInt64(1)...5 { placer.hear("b", beat: second, of: run, at: time(second)) }
+            placer.update(status(begun: 10), at: time(0))
+            for second in UInt64(1)...5 {
+                placer.handleHeartbeat("b", beat: second, of: run, at: time(second))
+            }
             #expect(placer.isAlive("b", at: time(5)) == isAlive)
         }
     }
@@ -30,24 +32,26 @@ struct ReturningHostTests {
     @Test("a heartbeat that overtakes the status of its run counts from its own time")
     func overtaken() {
         var placer = HostPlacer(host: "a", begun: 1)
-        placer.take(status(begun: 10), at: time(0))
-        placer.hear("b", beat: 1, of: 20, at: time(3))
-        placer.take(status(begun: 20), at: time(4))
+        placer.update(status(begun: 10), at: time(0))
+        placer.handleHeartbeat("b", beat: 1, of: 20, at: time(3))
+        placer.update(status(begun: 20), at: time(4))
         #expect(placer.isAlive("b", at: time(6)) && !placer.isAlive("b", at: time(7)))
     }
 
     // MARK: Clones
 
-    private func watch(_ number: UInt64, start: UInt64, restoration: UInt64 = 0, key: UInt8 = 1) -> CloneWatch
+    private func watch(_ number: UInt64, start: UInt64, restoration: UInt64 = 0, key: UInt8 = 1)
+        -> CloneDetector
     {
-        CloneWatch(RunMark(number: number, start: start, restoration: restoration), secret: [key])
+        CloneDetector(
+            RunnerRunIdentity(number: number, start: start, restoration: restoration), secret: [key])
     }
 
     /// - Returns: which of the two stand down.
-    private func meet(_ one: CloneWatch, _ other: CloneWatch) -> [Bool] {
+    private func meet(_ one: CloneDetector, _ other: CloneDetector) -> [Bool] {
         var both = [one, other]
         for _ in 0..<3 {
-            for mark in both.map(\.own) { for index in 0..<2 { _ = both[index].hear(mark) } }
+            for mark in both.map(\.own) { for index in 0..<2 { _ = both[index].observeRun(mark) } }
         }
         return both.map(\.isClone)
     }
@@ -64,13 +68,13 @@ struct ReturningHostTests {
         #expect(meet(watch(9, start: 1, key: 2), watch(1, start: 2)) == [false, false])
         var former = watch(1, start: 2)
         var host = watch(2, start: 3)
-        _ = former.hear(RunMark(number: 7, start: 9, restoration: 0))
-        _ = host.hear(former.own)
+        _ = former.observeRun(RunnerRunIdentity(number: 7, start: 9, restoration: 0))
+        _ = host.observeRun(former.own)
         for number in [2, 7] as [UInt64] {
-            _ = host.hear(RunMark(number: number, start: 9, restoration: 0))
-            var echo = RunMark(number: 8, start: 0, restoration: 0)
+            _ = host.observeRun(RunnerRunIdentity(number: number, start: 9, restoration: 0))
+            var echo = RunnerRunIdentity(number: 8, start: 0, restoration: 0)
             echo.code = host.own.code
-            _ = host.hear(echo)
+            _ = host.observeRun(echo)
         }
         #expect(!host.isClone)
     }
@@ -82,8 +86,8 @@ struct ReturningHostTests {
         _ leases: inout [String: Lease], _ terms: [String: LeaseTerm], _ seconds: Range<UInt64>,
         hears: (String, String) -> Bool = { _, _ in true }
     ) {
-        func facts(_ host: String) -> Lease.Facts {
-            var facts = Lease.Facts(term: terms[host] ?? .none)
+        func facts(_ host: String) -> Lease.HostConditions {
+            var facts = Lease.HostConditions(term: terms[host] ?? .none)
             facts.living = Set(terms.keys.filter { $0 != host && hears(host, $0) })
             facts.ready = facts.living
             return facts
@@ -128,14 +132,14 @@ struct ReturningHostTests {
         let property: Mutations.Property = (
             "run-mark",
             { bytes in
-                guard let mark = try? RunMark(CBOR(canonical: bytes)) else { return }
-                precondition((try? RunMark(mark.item)) == mark)
-                var watch = CloneWatch(RunMark(number: 1, start: 2, restoration: 0), secret: [1])
-                _ = watch.hear(mark)
+                guard let mark = try? RunnerRunIdentity(CBOR(canonical: bytes)) else { return }
+                precondition((try? RunnerRunIdentity(mark.item)) == mark)
+                var watch = CloneDetector(RunnerRunIdentity(number: 1, start: 2, restoration: 0), secret: [1])
+                _ = watch.observeRun(mark)
                 precondition(!watch.isClone)
             }
         )
-        var mark = RunMark(number: 2, start: 1, restoration: 0)
+        var mark = RunnerRunIdentity(number: 2, start: 1, restoration: 0)
         mark.code = [UInt8](repeating: 1, count: 32)
         try Mutations.check("run-mark", of: [property], from: [mark.item.encoded()])
     }

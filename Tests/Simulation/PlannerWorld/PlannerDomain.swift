@@ -86,10 +86,10 @@ struct PlannerDomain: Equatable {
 
     // MARK: Facts
 
-    var works: [PlacedList.Work] {
+    var works: [PlacedWorkloadList.PlacedWorkload] {
         orders.sorted { $0.key < $1.key }.compactMap { name, order in
             guard case .run(let spec, let isStopped, _) = order.subject else { return nil }
-            var work = PlacedList.Work(name)
+            var work = PlacedWorkloadList.PlacedWorkload(name)
             (work.version, work.placement, work.needs, work.volumes) = (
                 0, spec.placement, spec.needs, spec.volumes
             )
@@ -101,7 +101,7 @@ struct PlannerDomain: Equatable {
     }
 
     func facts(on manager: String) -> DomainFacts {
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         (list.host, list.isHeard, list.works) = (manager, true, works)
         let hosts: [ViewedHost] = (scope == .host ? ["a"] : PlannerDomain.hosts).map {
             ViewedHost(hostStatus: status(of: $0), isAlive: true)
@@ -134,10 +134,11 @@ struct PlannerDomain: Equatable {
     /// The assignment that a placer reports for a program that has failed, and isn't started again.
     private static let crashed: HostStatus.Assignment? = {
         var placer = HostPlacer(host: "a", begun: 1)
-        placer.take(PlacedSpec(workload: .domainStore, version: 0))
-        var launch = HostPlacer.Launch(epoch: 0, version: 0, standing: .failing("exit code 7"))
+        placer.update(PlacedSpec(workload: .domainStore, version: 0))
+        var launch = HostPlacer.LocalInstance(epoch: 0, version: 0, standing: .failing("exit code 7"))
         launch.signs = [.ended, .failed]
-        _ = placer.decide([Slot(.domainStore): launch], HostPlacer.Facts(), at: MonotonicTime(nanoseconds: 1))
+        _ = placer.decide(
+            [Slot(.domainStore): launch], HostPlacer.LocalHostState(), at: MonotonicTime(nanoseconds: 1))
         return placer.hostStatus.assignments[Slot(.domainStore)]
     }()
 

@@ -11,10 +11,10 @@ extension Samples {
     mutating func addLineage() throws {
         let point = VolumePoint(epoch: 1, number: 2, nonce: 3)
         let lineage = with(Lineage(id: 4, point: point)) {
-            $0.offer(point, to: "b")
-            $0.confirm(point, by: "b")
+            $0.recordOffer(point, to: "b")
+            $0.recordConfirmation(point, by: "b")
             $0.advance(nonce: 5)
-            $0.offer($0.point, to: "c")
+            $0.recordOffer($0.point, to: "c")
         }
         try add("volume-marker", [lineage.marker])
         let records = bareAndFull(LineageRecord()) {

@@ -13,7 +13,9 @@ extension Fixtures {
 
     /// With a single reader, since the order of several is arbitrary.
     var sealing: OrderSealing {
-        with(OrderSealing(seed: filled(1))) { $0.use([ReaderKey(operatorKey, placement)!], trust, at: time) }
+        with(OrderSealing(seed: filled(1))) {
+            $0.updateKeysAndTrust([ReaderKey(operatorKey, placement)!], trust, at: time)
+        }
     }
 
     var rows: [ManagedWorkload] {
@@ -66,14 +68,14 @@ extension Samples {
         try add("watch-answer", [RunnerAnswer.revision(2)])
         try add("batch-request", [RunnerRequest.stage([1], expecting: 2), .stageFormer([1]), .commit])
         try add("batch-answer", [RunnerAnswer.outdated("key")])
-        let works = try bareAndFull(PlacedList.Work(given.web)) {
+        let works = try bareAndFull(PlacedWorkloadList.PlacedWorkload(given.web)) {
             $0.source = "shop.yaml"
             $0.version = 1
             $0.placement = try given.placementSettings()[2]
             $0.needs = given.needs
             $0.volumes = ["data"]
         }
-        let lists = bareAndFull(PlacedList()) {
+        let lists = bareAndFull(PlacedWorkloadList()) {
             $0.host = "a"
             $0.works = works
             $0.isHeard = true
@@ -97,7 +99,7 @@ extension Samples {
         ]
         try add(
             "plain-order", subjects.map { PlacementOrder(domain: nil, issuedAt: given.time, subject: $0) },
-            write: { $0.unsigned() }, read: PlacementOrder.init(accepted:))
+            write: { $0.encodedUnsigned() }, read: PlacementOrder.init(accepted:))
         let orders = subjects.map {
             PlacementOrder(domain: given.bundle.id, issuedAt: given.time, subject: $0)
         }
@@ -110,18 +112,20 @@ extension Samples {
         func signed(_ order: PlacementOrder) -> [UInt8] {
             order.signed(by: given.operatorKey, certificate: given.placement)
         }
-        try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
+        try add("signed-order", orders + [first, second], write: signed, read: given.trust.decodeVerified)
         let restart = with(orders[0]) { $0.restartsInPlace = true }
-        try add("order-with-restart-in-place", [restart], write: signed, read: given.trust.read)
+        try add("order-with-restart-in-place", [restart], write: signed, read: given.trust.decodeVerified)
         let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
-        try add("removal-order", [removal], write: signed, read: given.trust.read)
-        try add("give-up-order", [with(orders[2]) { $0.hostRun = 9 }], write: signed, read: given.trust.read)
+        try add("removal-order", [removal], write: signed, read: given.trust.decodeVerified)
+        try add(
+            "give-up-order", [with(orders[2]) { $0.hostRun = 9 }], write: signed,
+            read: given.trust.decodeVerified)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
             return sealing.seal(signed(order), under: order.key)
         } read: { bytes in
             var sealing = given.sealing
-            return try sealing.open(bytes, under: first.key).map(given.trust.read)
+            return try sealing.open(bytes, under: first.key).map(given.trust.decodeVerified)
         }
     }
 
@@ -140,13 +144,15 @@ extension Samples {
             kind: .init(rawValue: 1)!, sender: "c", origin: origin, term: term, voters: voters, run: 4,
             time: given.now.monotonic)
         try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
-        let marks = bareAndFull(RunMark(number: 1, start: 2, restoration: 3)) { $0.code = filled(4) }
-        try add("run-mark", marks, item: \.item, read: RunMark.init)
+        let marks = bareAndFull(RunnerRunIdentity(number: 1, start: 2, restoration: 3)) {
+            $0.code = filled(4)
+        }
+        try add("run-mark", marks, item: \.item, read: RunnerRunIdentity.init)
         let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
             $0.isOnTrial = true
             $0.statedSigns = InstanceFlags(rawValue: 3)
         }
-        let causes: [Setback.Cause] = [
+        let causes: [DeploymentSetback.Cause] = [
             .ended("e"), .unhealthy("u"), .overridden(by: "b"), .notUpdated("n"), .orphaned, .undone,
         ]
         let ports = try given.publications()
@@ -161,7 +167,7 @@ extension Samples {
             $0.reservations = [Slot(given.database): .init(host: "b", epoch: 7)]
             $0.refusals = [given.web: .init(version: 8, reason: "no room")]
             $0.counts = [given.web: .init(number: 9, reason: "busy")]
-            $0.setbacks = causes.map { Setback(given.web, version: 10, $0) }
+            $0.setbacks = causes.map { DeploymentSetback(given.web, version: 10, $0) }
             $0.details.volumeTimes = ["data": 11]
             $0.details.operates = ["*/*"]
             $0.details.own = [given.database]
@@ -185,7 +191,7 @@ extension Samples {
 
     mutating func addAlerts() throws {
         let given = given
-        let trouble = Trouble(.disk, "data", on: "a", "full")
+        let trouble = AlertCondition(.disk, "data", on: "a", "full")
         try add(
             "host-report", [HostReport(revision: 1, troubles: [trouble])], item: \.item, read: HostReport.init
         )
@@ -249,8 +255,8 @@ extension Samples {
         try add("history", [HistoryPage(entries)])
         try add(
             "sealed-history", [entries],
-            write: { HistoryPage($0).shared(by: 1, for: readers, seed: filled(1)).encoded() },
-            read: { with(HistoryPage(canonical: $0)) { $0?.open(by: manager.seal) }?.entries })
+            write: { HistoryPage($0).published(by: 1, for: readers, seed: filled(1)).encoded() },
+            read: { with(HistoryPage(canonical: $0)) { $0?.decryptOutputs(by: manager.seal) }?.entries })
     }
 }
 

@@ -16,18 +16,18 @@ import Workloads
             directory: "/")
         spec.restart = .never
         let (slot, start) = (Slot(spec.workload), MonotonicTime(nanoseconds: 0))
-        var (supervisor, watch) = (InstanceSupervisor(), ClockWatch())
-        _ = supervisor.keep(spec, by: .init(.host, epoch: 1, version: 1), at: start)
-        supervisor.started(slot, process: 7, at: start)
-        _ = supervisor.ended(slot, .exited(code: code, said: ""), at: start)
-        func orders(after seconds: UInt64, wall: Int64) -> [InstanceSupervisor.Order] {
-            watch.look(
+        var (supervisor, watch) = (InstanceSupervisor(), ClockStepDetector())
+        _ = supervisor.ensureRunning(spec, by: .init(.host, epoch: 1, version: 1), at: start)
+        supervisor.recordStart(slot, process: 7, at: start)
+        _ = supervisor.recordExit(slot, .exited(code: code, said: ""), at: start)
+        func orders(after seconds: UInt64, wall: Int64) -> [InstanceSupervisor.Action] {
+            watch.retryAfterClockStep(
                 at: Now(monotonic: start + .seconds(seconds), wall: WallTime(seconds: wall)), for: &supervisor
             )
-            return supervisor.orders(at: start + .seconds(seconds))
+            return supervisor.dueActions(at: start + .seconds(seconds))
         }
         #expect(orders(after: 0, wall: 1_000) == [] && orders(after: 60, wall: 1_060) == [])
-        #expect((watch.next(for: supervisor, at: start) != nil) == (code == 125))
+        #expect((watch.nextCheckTime(for: supervisor, at: start) != nil) == (code == 125))
         #expect(orders(after: 62, wall: 9_000) == (code == 125 ? [.start(slot)] : []))
     }
 }

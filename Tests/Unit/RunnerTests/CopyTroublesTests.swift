@@ -12,15 +12,15 @@ import Workloads
 struct CopyTroublesTests {
     @Test("a failing copy is late after five minutes, stays so for the next runner, and ends with a success")
     func late() throws {
-        var work = PlacedList.Work(try WorkloadName(namespace: "p", name: "db"))
+        var work = PlacedWorkloadList.PlacedWorkload(try WorkloadName(namespace: "p", name: "db"))
         (work.volumes, work.placement.home, work.placement.data.copies) = (["p/data"], "a", 2)
-        var facts = HostPlacer.Facts()
+        var facts = HostPlacer.LocalHostState()
         facts.details.volumeRecords = [VolumeRecord(volumes: ["p/data"], epoch: 1)]
         facts.details.volumeRecords[0].trouble = "the disk is full"
         var troubles = CopyTroubles()
         let begin = MonotonicTime.current()
-        func look(after seconds: UInt64, known: [Trouble] = []) -> [Trouble] {
-            troubles.look(as: "a", [work], facts, known: known, at: begin + .seconds(seconds))
+        func look(after seconds: UInt64, known: [AlertCondition] = []) -> [AlertCondition] {
+            troubles.detect(as: "a", [work], facts, known: known, at: begin + .seconds(seconds))
         }
         #expect(look(after: 0).isEmpty && look(after: 299).isEmpty)
         let found = look(after: 300)
@@ -33,14 +33,14 @@ struct CopyTroublesTests {
 
     @Test("another host's data that is set aside is a trouble, and the host's own isn't")
     func aside() {
-        var facts = HostPlacer.Facts()
+        var facts = HostPlacer.LocalHostState()
         facts.volumes = [
             "p/a-b-c-d", "p/data@box-1-20261224-120300+", "p/data@here-20261224-120300",
             "p/data@box-20261224-120300",
         ]
         var troubles = CopyTroubles()
         #expect(
-            troubles.look(as: "box-1", [], facts, known: [], at: .current()).map(\.name) == [
+            troubles.detect(as: "box-1", [], facts, known: [], at: .current()).map(\.name) == [
                 "p/data@box-20261224-120300"
             ])
     }

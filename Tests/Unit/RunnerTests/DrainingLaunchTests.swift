@@ -13,13 +13,13 @@ struct DrainingLaunchTests {
         var launch = DrainingLaunch(
             of: try WorkloadName(namespace: "default", name: "web"), version: 1, waitStatus: 0,
             stopTimeout: .seconds(10))
-        #expect(launch.next == nil && launch.signal(at: start + .seconds(1_000)) == nil)
-        launch.stop(at: start)
-        launch.stop(at: start + .seconds(9))
-        #expect(launch.signal(at: start + .milliseconds(9_999)) == nil)
-        #expect(launch.signal(at: start + .seconds(10)) == .giveUp)
-        #expect(launch.signal(at: start + .seconds(14)) == nil)
-        #expect(launch.signal(at: start + .seconds(15)) == .kill)
-        #expect(launch.next == nil)
+        #expect(launch.nextDeadline == nil && launch.takeDueSignal(at: start + .seconds(1_000)) == nil)
+        launch.startStopTimeout(at: start)
+        launch.startStopTimeout(at: start + .seconds(9))
+        #expect(launch.takeDueSignal(at: start + .milliseconds(9_999)) == nil)
+        #expect(launch.takeDueSignal(at: start + .seconds(10)) == .giveUp)
+        #expect(launch.takeDueSignal(at: start + .seconds(14)) == nil)
+        #expect(launch.takeDueSignal(at: start + .seconds(15)) == .kill)
+        #expect(launch.nextDeadline == nil)
     }
 }

@@ -21,24 +21,24 @@ import Workloads
     func longStart() {
         var check = Self.check()
         check.startPeriod = .seconds(3_600)
-        var watch = HealthWatch(check, at: Self.begin)
+        var watch = HealthTracker(check, at: Self.begin)
         var count = 0
-        while !watch.finish(.ill("refused"), at: watch.next) { count += 1 }
+        while !watch.finishCheck(.ill("refused"), at: watch.next) { count += 1 }
         #expect((720...740).contains(count))
     }
 
     @Test(
         "a starting program is checked with growing intervals, and is unhealthy only after its retries' time")
     func starts() {
-        var watch = HealthWatch(Self.check(), at: Self.begin)
+        var watch = HealthTracker(Self.check(), at: Self.begin)
         var pauses: [UInt64] = []
         var now = Self.begin
         while watch.health.state == .starting {
             pauses.append((watch.next - now).milliseconds)
             now = watch.next
-            watch.begin(at: now)
+            watch.beginCheck(at: now)
             #expect(watch.next == now + .seconds(2))
-            let isIll = watch.finish(.ill("refused"), at: now)
+            let isIll = watch.finishCheck(.ill("refused"), at: now)
             #expect(isIll == (watch.health.state == .unhealthy))
         }
         #expect(pauses.prefix(7) == [100, 100, 200, 400, 800, 1600, 3200] && pauses.last == 5000)
@@ -48,19 +48,20 @@ import Workloads
 
     @Test("failures count in a row, and what couldn't be asked counts for nothing")
     func counts() {
-        var watch = HealthWatch(Self.check(), at: Self.begin)
-        #expect(watch.finish(.well, at: Self.begin) == false && watch.health.state == .healthy)
+        var watch = HealthTracker(Self.check(), at: Self.begin)
+        #expect(watch.finishCheck(.well, at: Self.begin) == false && watch.health.state == .healthy)
         #expect(watch.next == Self.begin + .seconds(10))
         for answer in [
-            HealthWatch.Answer.ill("1"), .ill("2"), .well, .ill("1"), .notAsked("full"), .notAsked("full"),
+            HealthTracker.CheckResult.ill("1"), .ill("2"), .well, .ill("1"), .notAsked("full"),
+            .notAsked("full"),
             .ill("2"),
         ] {
-            #expect(watch.finish(answer, at: Self.begin) == false)
+            #expect(watch.finishCheck(answer, at: Self.begin) == false)
             #expect(watch.health.state == .healthy)
         }
-        #expect(watch.finish(.ill("3"), at: Self.begin) && watch.health.state == .unhealthy)
-        #expect(watch.finish(.ill("4"), at: Self.begin) == false)
-        #expect(watch.finish(.well, at: Self.begin) == false && watch.health.state == .healthy)
+        #expect(watch.finishCheck(.ill("3"), at: Self.begin) && watch.health.state == .unhealthy)
+        #expect(watch.finishCheck(.ill("4"), at: Self.begin) == false)
+        #expect(watch.finishCheck(.well, at: Self.begin) == false && watch.health.state == .healthy)
     }
 
     @Test(
@@ -70,46 +71,46 @@ import Workloads
         var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check(restarts: restarts)
         var supervisor = InstanceSupervisor()
-        _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
-        _ = supervisor.orders(at: Self.begin)
-        supervisor.started(InstanceSupervisorTests.web, process: 10, at: Self.begin)
+        _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
+        _ = supervisor.dueActions(at: Self.begin)
+        supervisor.recordStart(InstanceSupervisorTests.web, process: 10, at: Self.begin)
         var now = Self.begin
-        var orders: [InstanceSupervisor.Order] = []
+        var orders: [InstanceSupervisor.Action] = []
         // Each check takes too long.
         for _ in 0..<100 where supervisor.kept[InstanceSupervisorTests.web]?.health?.health.state == .starting
         {
-            now = try #require(supervisor.next)
-            orders = supervisor.orders(at: now)
+            now = try #require(supervisor.nextDeadline)
+            orders = supervisor.dueActions(at: now)
         }
-        let end: [InstanceSupervisor.Order] =
+        let end: [InstanceSupervisor.Action] =
             restarts ? [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)] : []
         #expect(orders == [.abandonCheck(InstanceSupervisorTests.web)] + end)
         // The result of an earlier process's check is ignored.
-        #expect(supervisor.checked(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
+        #expect(supervisor.recordCheckResult(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
             #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)
             return
         }
-        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
+        _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
         let report = try #require(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now))
         #expect(report.state == .waiting && report.health == nil)
         #expect(report.lastEnd == "stopped as unhealthy: timed out after 2000 ms")
-        #expect(supervisor.next == now + .milliseconds(100))
+        #expect(supervisor.nextDeadline == now + .milliseconds(100))
     }
 
     @Test("a changed check is taken over while the program runs")
     func changes() {
         var supervisor = InstanceSupervisorTests.running()
-        #expect(supervisor.next == nil)
+        #expect(supervisor.nextDeadline == nil)
         var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check()
         #expect(
             supervisor.update(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: Self.begin)
                 == [])
-        #expect(supervisor.next == Self.begin + .milliseconds(100))
+        #expect(supervisor.nextDeadline == Self.begin + .milliseconds(100))
         #expect(
-            supervisor.orders(at: Self.begin + .milliseconds(100)) == [
+            supervisor.dueActions(at: Self.begin + .milliseconds(100)) == [
                 .check(InstanceSupervisorTests.web, process: 10)
             ])
     }
@@ -121,13 +122,13 @@ import Workloads
         var supervisor = InstanceSupervisor()
         let web = InstanceSupervisorTests.web
         let now = Self.begin + .milliseconds(100)
-        _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
-        _ = supervisor.orders(at: Self.begin)
-        supervisor.started(web, process: 10, at: Self.begin)
+        _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
+        _ = supervisor.dueActions(at: Self.begin)
+        supervisor.recordStart(web, process: 10, at: Self.begin)
         #expect(supervisor.kept[web]?.report(at: now).isUnready == true)
-        #expect(supervisor.orders(at: now) == [.check(web, process: 10, of: .readiness)])
+        #expect(supervisor.dueActions(at: now) == [.check(web, process: 10, of: .readiness)])
         #expect(
-            supervisor.checked(web, process: 10, of: .readiness, .well, at: now) == [
+            supervisor.recordCheckResult(web, process: 10, of: .readiness, .well, at: now) == [
                 .tell(web, process: 10, isReady: true)
             ])
         #expect(supervisor.kept[web]?.report(at: now).isUnready == false)
@@ -138,9 +139,9 @@ import Workloads
             supervisor.update(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [])
-        #expect(supervisor.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
+        #expect(supervisor.dueActions(at: now + .milliseconds(100)) == [.check(web, process: 10)])
         #expect(
-            supervisor.checked(web, process: 10, .ill("no"), at: now) == [
+            supervisor.recordCheckResult(web, process: 10, .ill("no"), at: now) == [
                 .tell(web, process: 10, isReady: false)
             ])
         spec.readiness = nil

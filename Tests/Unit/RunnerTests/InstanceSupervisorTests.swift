@@ -21,10 +21,11 @@ import Workloads
     /// A supervisor whose workload runs as process 10.
     static func running(_ restart: WorkloadSpec.RestartPolicy = .always) -> InstanceSupervisor {
         var supervisor = InstanceSupervisor()
-        #expect(supervisor.keep(spec(restart), by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(supervisor.orders(at: begin) == [.start(web)])
-        supervisor.started(web, process: 10, at: begin)
-        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
+        #expect(
+            supervisor.ensureRunning(spec(restart), by: InstanceSupervisorTests.placement, at: begin) == [])
+        #expect(supervisor.dueActions(at: begin) == [.start(web)])
+        supervisor.recordStart(web, process: 10, at: begin)
+        #expect(supervisor.dueActions(at: begin) == [] && supervisor.nextDeadline == nil)
         return supervisor
     }
 
@@ -35,33 +36,34 @@ import Workloads
         var pauses: [UInt64] = []
         for _ in 0..<14 {
             #expect(
-                supervisor.ended(InstanceSupervisorTests.web, .exited(code: 1, said: "no"), at: now) == [])
-            let next = try #require(supervisor.next)
-            #expect(supervisor.orders(at: now) == [])
+                supervisor.recordExit(InstanceSupervisorTests.web, .exited(code: 1, said: "no"), at: now)
+                    == [])
+            let next = try #require(supervisor.nextDeadline)
+            #expect(supervisor.dueActions(at: now) == [])
             pauses.append((next - now).milliseconds)
             now = next
-            #expect(supervisor.orders(at: now) == [.start(InstanceSupervisorTests.web)])
-            supervisor.started(InstanceSupervisorTests.web, process: 11, at: now)
+            #expect(supervisor.dueActions(at: now) == [.start(InstanceSupervisorTests.web)])
+            supervisor.recordStart(InstanceSupervisorTests.web, process: 11, at: now)
         }
         #expect(pauses.prefix(4) == [100, 200, 400, 800] && pauses.suffix(3) == [60_000, 60_000, 60_000])
         let report = try #require(supervisor.kept[InstanceSupervisorTests.web]).report(at: now)
         #expect(report.restarts == 14 && report.lastEnd == "exit code 1: no" && report.process == 11)
         // A program that has run for a minute no longer counts as crashing at its start.
         now = now + .seconds(60)
-        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 11), at: now)
-        #expect(supervisor.next == now + .milliseconds(100))
+        _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 11), at: now)
+        #expect(supervisor.nextDeadline == now + .milliseconds(100))
     }
 
     @Test("a program that can't be started is retried with the same backoff as one that exits at once")
     func notStarted() {
         var supervisor = InstanceSupervisor()
-        _ = supervisor.keep(
+        _ = supervisor.ensureRunning(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
-        _ = supervisor.orders(at: InstanceSupervisorTests.begin)
-        _ = supervisor.ended(
+        _ = supervisor.dueActions(at: InstanceSupervisorTests.begin)
+        _ = supervisor.recordExit(
             InstanceSupervisorTests.web, .notStarted("no space"), at: InstanceSupervisorTests.begin)
-        #expect(supervisor.next == InstanceSupervisorTests.begin + .milliseconds(100))
+        #expect(supervisor.nextDeadline == InstanceSupervisorTests.begin + .milliseconds(100))
         #expect(
             supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin).state
                 == .waiting)
@@ -78,8 +80,8 @@ import Workloads
         ])
     func policy(_ restart: WorkloadSpec.RestartPolicy, _ end: ProcessEnd, _ startsAgain: Bool) {
         var supervisor = InstanceSupervisorTests.running(restart)
-        _ = supervisor.ended(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
-        #expect((supervisor.next != nil) == startsAgain)
+        _ = supervisor.recordExit(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
+        #expect((supervisor.nextDeadline != nil) == startsAgain)
         let state = supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin)
             .state
         #expect(state == (startsAgain ? .waiting : .ended))
@@ -90,16 +92,18 @@ import Workloads
         var supervisor = InstanceSupervisorTests.running()
         let asked = supervisor.stop(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
         #expect(asked == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        #expect(supervisor.next == InstanceSupervisorTests.begin + Limits.endingDuration)
+        #expect(supervisor.nextDeadline == InstanceSupervisorTests.begin + Limits.endingDuration)
         let late = InstanceSupervisorTests.begin + Limits.endingDuration
         #expect(
-            supervisor.orders(at: late) == [.signal(InstanceSupervisorTests.web, process: 10, isLast: true)])
-        #expect(supervisor.orders(at: late) == [])
-        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 9), at: late)
-        #expect(supervisor.next == nil)
+            supervisor.dueActions(at: late) == [
+                .signal(InstanceSupervisorTests.web, process: 10, isLast: true)
+            ])
+        #expect(supervisor.dueActions(at: late) == [])
+        _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 9), at: late)
+        #expect(supervisor.nextDeadline == nil)
         #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: late).state == .stopped)
         _ = supervisor.restart(InstanceSupervisorTests.web, at: late)
-        #expect(supervisor.orders(at: late) == [.start(InstanceSupervisorTests.web)])
+        #expect(supervisor.dueActions(at: late) == [.start(InstanceSupervisorTests.web)])
     }
 
     @Test("another spec restarts what runs only where it has to, and without a pause")
@@ -111,37 +115,39 @@ import Workloads
                 by: InstanceSupervisorTests.placement,
                 at: InstanceSupervisorTests.begin)
                 == [])
-        #expect(supervisor.next == nil)
-        let asked = supervisor.keep(
+        #expect(supervisor.nextDeadline == nil)
+        let asked = supervisor.ensureRunning(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
         #expect(asked == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
         let later = InstanceSupervisorTests.begin + .seconds(1)
-        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: later)
-        #expect(supervisor.orders(at: later) == [.start(InstanceSupervisorTests.web)])
+        _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 15), at: later)
+        #expect(supervisor.dueActions(at: later) == [.start(InstanceSupervisorTests.web)])
     }
 
     @Test("a removed instance is dropped once it has exited, or restarted if it was applied again meanwhile")
     func forgets() {
         var supervisor = InstanceSupervisorTests.running()
-        _ = supervisor.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
+        _ = supervisor.stopAndRemove(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
         var desiredAgain = supervisor
         #expect(
-            supervisor.ended(
+            supervisor.recordExit(
                 InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
                 == [.remove(InstanceSupervisorTests.web)])
         #expect(supervisor.kept.isEmpty)
-        _ = desiredAgain.keep(
+        _ = desiredAgain.ensureRunning(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
         #expect(
-            desiredAgain.ended(
+            desiredAgain.recordExit(
                 InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
                 == [])
         #expect(
-            desiredAgain.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
+            desiredAgain.dueActions(at: InstanceSupervisorTests.begin) == [
+                .start(InstanceSupervisorTests.web)
+            ])
         #expect(
-            desiredAgain.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin) == [
+            desiredAgain.stopAndRemove(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin) == [
                 .remove(InstanceSupervisorTests.web)
             ])
         #expect(desiredAgain.kept.isEmpty)
@@ -151,12 +157,13 @@ import Workloads
     func closes() {
         var supervisor = InstanceSupervisorTests.running()
         #expect(
-            supervisor.close(at: InstanceSupervisorTests.begin) == [
+            supervisor.stopAll(at: InstanceSupervisorTests.begin) == [
                 .signal(InstanceSupervisorTests.web, process: 10, isLast: false)
             ])
-        _ = supervisor.ended(
+        _ = supervisor.recordExit(
             InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
-        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [] && supervisor.next == nil)
+        #expect(
+            supervisor.dueActions(at: InstanceSupervisorTests.begin) == [] && supervisor.nextDeadline == nil)
         #expect(supervisor.kept[InstanceSupervisorTests.web]?.isWanted == true)
     }
 
@@ -164,22 +171,23 @@ import Workloads
     func recalls() {
         var supervisor = InstanceSupervisor()
         #expect(
-            supervisor.recall(
+            supervisor.adopt(
                 InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
                 process: 10,
                 at: InstanceSupervisorTests.begin) == [])
-        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [])
-        let ending = supervisor.recall(
+        #expect(supervisor.dueActions(at: InstanceSupervisorTests.begin) == [])
+        let ending = supervisor.adopt(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: false,
             process: 10,
             at: InstanceSupervisorTests.begin
         )
         #expect(ending == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        _ = supervisor.recall(
+        _ = supervisor.adopt(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
             process: nil,
             at: InstanceSupervisorTests.begin
         )
-        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
+        #expect(
+            supervisor.dueActions(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
     }
 }

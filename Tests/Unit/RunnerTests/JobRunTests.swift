@@ -49,22 +49,24 @@ struct JobRunTests {
                     9, .seconds(isRunning ? 5 : 4), .milliseconds(3_500)
                 )
             }
-            _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: begin)
-            supervisor.started(slot, process: 1, at: begin)
-            #expect(supervisor.next == begin + .milliseconds(3_500))
+            _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: begin)
+            supervisor.recordStart(slot, process: 1, at: begin)
+            #expect(supervisor.nextDeadline == begin + .milliseconds(3_500))
             #expect(
-                supervisor.orders(at: begin + .milliseconds(3_500)) == [
+                supervisor.dueActions(at: begin + .milliseconds(3_500)) == [
                     .signal(slot, process: 1, isLast: false)
                 ])
-            _ = supervisor.ended(slot, .expired, at: begin + .milliseconds(3_500))
+            _ = supervisor.recordExit(slot, .expired, at: begin + .milliseconds(3_500))
             if isRunning {
-                #expect(supervisor.orders(at: begin + .milliseconds(4_300)) == [.start(slot)])
-                supervisor.started(slot, process: 2, at: begin + .milliseconds(4_300))
+                #expect(supervisor.dueActions(at: begin + .milliseconds(4_300)) == [.start(slot)])
+                supervisor.recordStart(slot, process: 2, at: begin + .milliseconds(4_300))
                 #expect(
-                    supervisor.orders(at: begin + .seconds(5)) == [.signal(slot, process: 2, isLast: false)])
-                _ = supervisor.ended(slot, .expired, at: begin + .seconds(5))
+                    supervisor.dueActions(at: begin + .seconds(5)) == [
+                        .signal(slot, process: 2, isLast: false)
+                    ])
+                _ = supervisor.recordExit(slot, .expired, at: begin + .seconds(5))
             }
-            #expect(supervisor.orders(at: begin + .seconds(5)).isEmpty && supervisor.next == nil)
+            #expect(supervisor.dueActions(at: begin + .seconds(5)).isEmpty && supervisor.nextDeadline == nil)
             #expect(supervisor.kept[slot]?.runState == .expired)
         }
     }
@@ -76,7 +78,7 @@ struct JobRunTests {
             (.exited(code: 0, said: ""), .exited(code: 0)),
         ] {
             var supervisor = InstanceSupervisorTests.running(.never)
-            _ = supervisor.ended(slot, end, at: InstanceSupervisorTests.begin)
+            _ = supervisor.recordExit(slot, end, at: InstanceSupervisorTests.begin)
             #expect(supervisor.kept[slot]?.runState == state)
         }
     }
@@ -103,35 +105,35 @@ struct JobRunTests {
     func gossip(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         var ledgers = [RunLedger](repeating: RunLedger(), count: 4)
-        for index in ledgers.indices { ledgers[index].follow(5, of: name) }
+        for index in ledgers.indices { ledgers[index].setCurrentRun(5, of: name) }
         /// The hosts that the record of the start has reached, by whichever way.
         var knowing: Set<Int> = [0]
         var hasEnded = false
-        ledgers[0].note(.begun, of: slot, on: "h0", at: wall)
+        ledgers[0].recordState(.begun, of: slot, on: "h0", at: wall)
         func tell(_ from: Int, _ to: Int) throws {
             var status = HostStatus(host: "h\(from)", begun: 1)
             status.details.runs = ledgers[from].records
-            ledgers[to].hear(try HostStatus(canonical: status.encoded()))
+            ledgers[to].mergeRecords(try HostStatus(canonical: status.encoded()))
             if knowing.contains(from) { knowing.insert(to) }
         }
         for _ in 0..<20 {
             let (one, other) = (Int(random.next() % 4), Int(random.next() % 4))
             try tell(one, other)
             if !hasEnded, random.next() % 8 == 0 {
-                ledgers[0].note(.exited(code: 3), of: slot, on: "h0", at: wall)
+                ledgers[0].recordState(.exited(code: 3), of: slot, on: "h0", at: wall)
                 hasEnded = true
             }
             var supervisor = InstanceSupervisor()
             let now = InstanceSupervisorTests.begin
-            _ = supervisor.keep(job(.never), by: InstanceSupervisorTests.placement, at: now)
+            _ = supervisor.ensureRunning(job(.never), by: InstanceSupervisorTests.placement, at: now)
             if let record = ledgers[one][slot] {
-                _ = supervisor.follow(record, in: slot, age: .seconds(0), at: now)
+                _ = supervisor.applyRunRecord(record, in: slot, age: .seconds(0), at: now)
             }
-            #expect(supervisor.orders(at: now).isEmpty == knowing.contains(one))
+            #expect(supervisor.dueActions(at: now).isEmpty == knowing.contains(one))
         }
         for index in 1..<4 { try tell(index - 1, index) }
         #expect(ledgers.allSatisfy { $0[slot]?.state == (hasEnded ? .exited(code: 3) : .begun) })
-        ledgers[1].follow(6, of: name)
+        ledgers[1].setCurrentRun(6, of: name)
         try tell(0, 1)
         #expect(ledgers[1].records.isEmpty)
     }
@@ -142,10 +144,10 @@ struct JobRunTests {
         try schedule.read("@every 60s")
         for (followed, due) in [(wall + .seconds(60), [WorkloadName]()), (wall + .seconds(9_000), [name])] {
             var timetable = Timetable()
-            timetable.take(schedule, of: name, at: wall) { _, _ in 0 }
+            timetable.setSchedule(schedule, of: name, at: wall) { _, _ in 0 }
             timetable.skip(name, until: followed, at: wall + .seconds(70)) { _, _ in 0 }
-            #expect(timetable.due(at: wall + .seconds(70), but: [name]) { _, _ in 0 }.isEmpty)
-            #expect(timetable.due(at: wall + .seconds(70)) { _, _ in 0 } == due)
+            #expect(timetable.takeDueWorkloads(at: wall + .seconds(70), but: [name]) { _, _ in 0 }.isEmpty)
+            #expect(timetable.takeDueWorkloads(at: wall + .seconds(70)) { _, _ in 0 } == due)
         }
     }
 }

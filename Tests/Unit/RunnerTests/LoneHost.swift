@@ -32,7 +32,7 @@ struct LoneHost {
             var placed = PlacedSpec(
                 workload: spec.workload, version: spec.version(turn: 0), placement: spec.placement)
             placed.needs = spec.needs
-            placer.take(placed, isNew: true)
+            placer.update(placed, isNew: true)
         }
         run(for: .milliseconds(0))
     }
@@ -48,7 +48,7 @@ struct LoneHost {
     }
 
     mutating func end(_ slot: Slot, _ end: ProcessEnd) {
-        carryOut(supervisor.ended(slot, end, at: now))
+        carryOut(supervisor.recordExit(slot, end, at: now))
         run(for: .milliseconds(0))
     }
 
@@ -57,34 +57,36 @@ struct LoneHost {
         supervisor.instances(of: spec.workload).filter(\.isRunning).map { $0.spec.configuration[0] }
     }
 
-    func progress(_ spec: WorkloadSpec) -> Progress { placer.progress(of: spec.workload, in: .host) }
+    func progress(_ spec: WorkloadSpec) -> RolloutProgress { placer.progress(of: spec.workload, in: .host) }
 
     private mutating func settle() {
-        for order in placer.decide(supervisor.launches(in: .host, at: now).all, HostPlacer.Facts(), at: now) {
+        for order in placer.decide(
+            supervisor.launchStates(in: .host, at: now).all, HostPlacer.LocalHostState(), at: now)
+        {
             switch order {
             case .start(let slot, let epoch, let version):
                 guard let spec = specs[slot.workload] else { continue }
                 let placement = InstanceSupervisor.Placement(.host, epoch: epoch, version: version)
-                carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
-            case .end(let slot, _): carryOut(supervisor.forget(slot, at: now))
+                carryOut(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
+            case .end(let slot, _): carryOut(supervisor.stopAndRemove(slot, at: now))
             }
         }
         supervisor.held = placer.held
-        carryOut(supervisor.orders(at: now))
+        carryOut(supervisor.dueActions(at: now))
     }
 
-    private mutating func carryOut(_ orders: [InstanceSupervisor.Order]) {
+    private mutating func carryOut(_ orders: [InstanceSupervisor.Action]) {
         for order in orders {
             switch order {
             case .start(let slot):
                 lastProcess += 1
-                supervisor.started(slot, process: lastProcess, at: now)
+                supervisor.recordStart(slot, process: lastProcess, at: now)
                 supervisor.begun[lastProcess] = now
-            case .signal(let slot, _, _): carryOut(supervisor.ended(slot, .killed(signal: 15), at: now))
+            case .signal(let slot, _, _): carryOut(supervisor.recordExit(slot, .killed(signal: 15), at: now))
             case .check(let slot, let process, let question):
                 let isIll = ill.contains(slot.description) || ill.contains(slot.workload.name)
                 carryOut(
-                    supervisor.checked(
+                    supervisor.recordCheckResult(
                         slot, process: process, of: question, isIll ? .ill("no") : .well, at: now))
             case .remove, .abandonCheck, .tell, .end: continue
             }

@@ -42,12 +42,12 @@ import Workloads
         #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
         #expect(loaded[0].placement == InstanceSupervisorTests.placement)
         let placement = InstanceSupervisor.Placement(.domain, epoch: 3, version: .max)
-        try files.at(4).save(spec, isWanted: true, by: placement)
+        try files.forInstance(4).save(spec, isWanted: true, by: placement)
         let second = try #require(files.load { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
-        files.at(4).remove(spec.workload)
+        files.forInstance(4).remove(spec.workload)
         #expect(errorOutput.count == 1 && errorOutput[0].contains("default/broken"))
-        #expect(FileBytes.read(files.configuration(spec.workload), limit: 10, followsLink: false) == [1])
+        #expect(FileBytes.read(files.configurationPath(spec.workload), limit: 10, followsLink: false) == [1])
         files.remove(spec.workload)
         #expect(files.load { _ in }.isEmpty)
     }
@@ -74,13 +74,16 @@ import Workloads
     func volumeUses() throws {
         defer { finish() }
         let name = "shop/data"
-        try makeOwnDirectory(files.paths.state)
-        var uses = VolumeUses(paths: files.paths)
-        uses.note([name], at: WallTime(seconds: 7))
-        #expect(VolumeUses(paths: files.paths).times(of: [name, "shop/other"], inUse: []) == [name: 7])
-        try makeOwnDirectory(files.paths.volumeDirectory("data", of: "shop"))
-        #expect(uses.times(of: [name], inUse: [name]) == [name: 7])
-        #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
+        try makePrivateDirectory(files.paths.state)
+        var uses = VolumeUsageTimes(paths: files.paths)
+        uses.recordUse([name], at: WallTime(seconds: 7))
+        #expect(
+            VolumeUsageTimes(paths: files.paths).lastUseTimes(of: [name, "shop/other"], inUse: []) == [
+                name: 7
+            ])
+        try makePrivateDirectory(files.paths.volumeDirectory("data", of: "shop"))
+        #expect(uses.lastUseTimes(of: [name], inUse: [name]) == [name: 7])
+        #expect(try #require(uses.lastUseTimes(of: [name], inUse: [])[name]) > 7)
     }
 
     @Test("a program's final exit status is stored until its next start")
@@ -88,19 +91,20 @@ import Workloads
         defer { finish() }
         let name = InstanceSupervisorTests.name
         try files.save(InstanceSupervisorTests.spec(), isWanted: true, by: InstanceSupervisorTests.placement)
-        #expect(files.end(of: name) == nil)
-        files.note(3 << 8, of: name)
-        #expect(files.end(of: name) == .exited(code: 3, said: ""))
-        files.note(nil, of: name)
-        #expect(files.end(of: name) == nil)
-        try checked(FileBytes.replace(files.directory(name) + "/end", with: Array("0 of-another-boot".utf8)))
-        #expect(files.end(of: name) == nil)
+        #expect(files.storedExit(of: name) == nil)
+        files.recordExitStatus(3 << 8, of: name)
+        #expect(files.storedExit(of: name) == .exited(code: 3, said: ""))
+        files.recordExitStatus(nil, of: name)
+        #expect(files.storedExit(of: name) == nil)
+        try withRunnerFailure(
+            FileBytes.replace(files.directory(name) + "/end", with: Array("0 of-another-boot".utf8)))
+        #expect(files.storedExit(of: name) == nil)
     }
 
     @Test("a launch is known by its record as long as it runs, and no other process by it")
     func records() throws {
         defer { finish() }
-        try makeOwnDirectory(files.paths.state)
+        try makePrivateDirectory(files.paths.state)
         let path = files.paths.state + "/launch"
         let record = try #require(LaunchRecord(of: getpid()))
         #expect(record.write(to: path))
@@ -130,19 +134,19 @@ import Workloads
         kept.health = ManagedWorkload.Health(state: .unhealthy, reason: "refused")
         kept.number = 2
         kept.isPlaced = true
-        var work = PlacedList.Work(InstanceSupervisorTests.name)
+        var work = PlacedWorkloadList.PlacedWorkload(InstanceSupervisorTests.name)
         work.source = "/a"
         work.placement.home = "b"
         work.volumes = ["default/data"]
         work.version = 7
         work.needs = [StartDependency(workload: InstanceSupervisorTests.name, condition: .healthy)]
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         list.works = [work]
         list.isHeard = true
         list.formerHosts = [[1]]
         list.host = "a"
         for answer in [
-            RunnerAnswer.placed(list), .placed(PlacedList()), .revision(7),
+            RunnerAnswer.placed(list), .placed(PlacedWorkloadList()), .revision(7),
             RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
             .order([1]),
             .hosts([PlacedHost(hostStatus: [1], isAlive: true)]),

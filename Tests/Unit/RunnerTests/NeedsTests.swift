@@ -102,7 +102,7 @@ import Workloads
         var job = try LoneHost.spec("job")
         job.restart = .onFailure
         let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: job.version(turn: 0))
-        _ = host.supervisor.recall(
+        _ = host.supervisor.adopt(
             job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
         host.apply(job)
         host.run(for: .seconds(1))

@@ -25,9 +25,9 @@ import Workloads
             ProgramChecks(program: "queue", health: nil, readiness: check(3)),
         ]
         var supervisor = InstanceSupervisor()
-        _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: begin)
-        _ = supervisor.orders(at: begin)
-        supervisor.started(web, process: 10, at: begin)
+        _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: begin)
+        _ = supervisor.dueActions(at: begin)
+        supervisor.recordStart(web, process: 10, at: begin)
         return supervisor
     }
 
@@ -35,30 +35,34 @@ import Workloads
     func readiness() throws {
         var supervisor = Self.supervisor()
         let now = Self.begin + .milliseconds(100)
-        let questions: [InstanceSupervisor.Question] = [
+        let questions: [InstanceSupervisor.CheckKind] = [
             .healthOf("page"), .readinessOf("page"), .readinessOf("queue"),
         ]
-        #expect(supervisor.orders(at: now) == questions.map { .check(Self.web, process: 10, of: $0) })
-        func tell(_ isReady: Bool) -> [InstanceSupervisor.Order] {
+        #expect(supervisor.dueActions(at: now) == questions.map { .check(Self.web, process: 10, of: $0) })
+        func tell(_ isReady: Bool) -> [InstanceSupervisor.Action] {
             [.tell(Self.web, process: 10, isReady: isReady)]
         }
         #expect(
-            supervisor.checked(Self.web, process: 10, of: .readinessOf("page"), .well, at: now) == tell(false)
+            supervisor.recordCheckResult(Self.web, process: 10, of: .readinessOf("page"), .well, at: now)
+                == tell(false)
         )
         #expect(supervisor.kept[Self.web]?.isReady == false)
         #expect(
-            supervisor.checked(Self.web, process: 10, of: .readinessOf("queue"), .well, at: now) == tell(true)
+            supervisor.recordCheckResult(Self.web, process: 10, of: .readinessOf("queue"), .well, at: now)
+                == tell(true)
         )
-        #expect(supervisor.checked(Self.web, process: 10, of: .healthOf("page"), .well, at: now) == [])
+        #expect(
+            supervisor.recordCheckResult(Self.web, process: 10, of: .healthOf("page"), .well, at: now) == [])
         #expect(supervisor.kept[Self.web]?.report(at: now).health?.state == .healthy)
-        _ = supervisor.orders(at: now + .seconds(1))
+        _ = supervisor.dueActions(at: now + .seconds(1))
         let later = now + .seconds(1)
         #expect(
-            supervisor.checked(Self.web, process: 10, of: .readinessOf("queue"), .ill("full"), at: later)
+            supervisor.recordCheckResult(
+                Self.web, process: 10, of: .readinessOf("queue"), .ill("full"), at: later)
                 == tell(true))
-        _ = supervisor.orders(at: later + .seconds(1))
+        _ = supervisor.dueActions(at: later + .seconds(1))
         #expect(
-            supervisor.checked(
+            supervisor.recordCheckResult(
                 Self.web, process: 10, of: .readinessOf("queue"), .ill("full"), at: later + .seconds(1))
                 == tell(false))
         #expect(supervisor.kept[Self.web]?.report(at: later).health?.reason == "queue: full")
@@ -68,14 +72,15 @@ import Workloads
     func health() throws {
         var supervisor = Self.supervisor()
         var now = Self.begin
-        var ends: [InstanceSupervisor.Order] = []
+        var ends: [InstanceSupervisor.Action] = []
         for _ in 0..<100 where ends.isEmpty {
-            now = try #require(supervisor.next)
-            for case .check(_, _, let question) in supervisor.orders(at: now) {
-                let answer: HealthWatch.Answer = question == .healthOf("page") ? .ill("no") : .well
-                ends += supervisor.checked(Self.web, process: 10, of: question, answer, at: now).filter {
-                    if case .end = $0 { true } else { false }
-                }
+            now = try #require(supervisor.nextDeadline)
+            for case .check(_, _, let question) in supervisor.dueActions(at: now) {
+                let answer: HealthTracker.CheckResult = question == .healthOf("page") ? .ill("no") : .well
+                ends += supervisor.recordCheckResult(Self.web, process: 10, of: question, answer, at: now)
+                    .filter {
+                        if case .end = $0 { true } else { false }
+                    }
             }
         }
         #expect(ends == [.end(Self.web, process: 10, program: "page")])

@@ -10,18 +10,18 @@ import Testing
     @Test(
         "a reported problem counts after lasting for its delay, or at once if it was known before a runner restart",
         arguments: [
-            (Trouble.Kind.site, UInt64(30)), (.severalHomes, 30), (.waiting, 60), (.takeover, 300),
+            (AlertCondition.Kind.site, UInt64(30)), (.severalHomes, 30), (.waiting, 60), (.takeover, 300),
             (.copy, 300),
         ])
-    func delays(_ kind: Trouble.Kind, _ seconds: UInt64) {
-        let trouble = [Trouble(kind, "shop/db", on: "a", "")]
+    func delays(_ kind: AlertCondition.Kind, _ seconds: UInt64) {
+        let trouble = [AlertCondition(kind, "shop/db", on: "a", "")]
         var reported = ReportedTroubles()
-        #expect(reported.lasting(trouble, known: [], at: at(0)) == [])
-        #expect(reported.lasting([], known: [], at: at(1)) == [])
-        #expect(reported.lasting(trouble, known: [], at: at(2)) == [])
-        #expect(reported.lasting(trouble, known: [], at: at(1 + seconds)) == [])
-        #expect(reported.lasting(trouble, known: [], at: at(2 + seconds)) == trouble)
+        #expect(reported.persistentTroubles(trouble, known: [], at: at(0)) == [])
+        #expect(reported.persistentTroubles([], known: [], at: at(1)) == [])
+        #expect(reported.persistentTroubles(trouble, known: [], at: at(2)) == [])
+        #expect(reported.persistentTroubles(trouble, known: [], at: at(1 + seconds)) == [])
+        #expect(reported.persistentTroubles(trouble, known: [], at: at(2 + seconds)) == trouble)
         var next = ReportedTroubles()
-        #expect(next.lasting(trouble, known: trouble, at: at(0)) == trouble)
+        #expect(next.persistentTroubles(trouble, known: trouble, at: at(0)) == trouble)
     }
 }

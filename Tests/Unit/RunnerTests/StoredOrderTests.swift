@@ -15,9 +15,10 @@ import Workloads
         paths = MeshPaths(runtime: directory, state: directory, config: directory, cache: directory)
     }
 
-    private func give(_ subject: PlacementOrder.Subject, _ placing: Placing, at second: Int64) throws {
+    private func give(_ subject: PlacementOrder.Subject, _ placing: PlacementContext, at second: Int64) throws
+    {
         let order = PlacementOrder(domain: nil, issuedAt: WallTime(seconds: second), subject: subject)
-        try placing.accept(order.unsigned(), at: InstanceSupervisorTests.begin)
+        try placing.accept(order.encodedUnsigned(), at: InstanceSupervisorTests.begin)
     }
 
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
@@ -26,7 +27,7 @@ import Workloads
         let first = InstanceSupervisorTests.spec()
         let name = InstanceSupervisorTests.name
         let second = InstanceSupervisorTests.spec(.never)
-        let placing = Placing(own: paths) { Issue.record("\($0)") }
+        let placing = PlacementContext(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
         try give(.run(second, isStopped: false, turn: 0), placing, at: 2)
         let file = paths.orderFile(PlacementOrder.key(of: name), .host)
@@ -39,12 +40,12 @@ import Workloads
 
         try Data([1, 2]).write(to: URL(filePath: paths.orderFile("order:run/default/torn", .host)))
         var errorOutput: [String] = []
-        let next = Placing(own: paths) { errorOutput.append($0) }
+        let next = PlacementContext(own: paths) { errorOutput.append($0) }
         #expect(next.order(of: name)?.subject == .run(second, isStopped: true, turn: 0))
         #expect(try next.formerOrders.values.map { try PlacementOrder(unsigned: $0).spec } == [first])
         #expect(errorOutput.count == 1 && errorOutput[0].contains("torn"))
         try give(.remove(name), next, at: 4)
-        #expect(Placing(own: paths) { _ in }.allKeys.isEmpty)
+        #expect(PlacementContext(own: paths) { _ in }.allKeys.isEmpty)
     }
 
     @Test("a host alone takes a file for several hosts as it is, and heeds the labels that it was given")
@@ -52,12 +53,12 @@ import Workloads
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
         var spec = InstanceSupervisorTests.spec()
         spec.placement.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.hostConstraint($0) }
-        let placing = Placing(own: paths) { Issue.record("\($0)") }
+        let placing = PlacementContext(own: paths) { Issue.record("\($0)") }
         try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)
         #expect(placing.works[spec.workload]?.placement.conditions == [])
         try give(.host("a", duty: "open", labels: ["disk": "hdd"]), placing, at: 2)
         #expect(
-            Placing(own: paths) { _ in }.works[spec.workload]?.placement.conditions == [
+            PlacementContext(own: paths) { _ in }.works[spec.workload]?.placement.conditions == [
                 spec.placement.conditions[0]
             ])
     }

@@ -22,36 +22,38 @@ import Workloads
         let name = InstanceSupervisorTests.name
         let schedule = try TimetableTests.spec(.forbid).schedule
         var table = Timetable()
-        table.take(schedule, of: name, at: WallTime(seconds: 100), TimetableTests.utc)
+        table.setSchedule(schedule, of: name, at: WallTime(seconds: 100), TimetableTests.utc)
         #expect(table.next == WallTime(seconds: 3_600))
-        #expect(table.due(at: WallTime(seconds: 3_599), TimetableTests.utc) == [])
-        #expect(table.due(at: WallTime(seconds: 3_600), TimetableTests.utc) == [name])
-        #expect(table.due(at: WallTime(seconds: 3_601), TimetableTests.utc) == [])
+        #expect(table.takeDueWorkloads(at: WallTime(seconds: 3_599), TimetableTests.utc) == [])
+        #expect(table.takeDueWorkloads(at: WallTime(seconds: 3_600), TimetableTests.utc) == [name])
+        #expect(table.takeDueWorkloads(at: WallTime(seconds: 3_601), TimetableTests.utc) == [])
         // Applied again, it goes on as it did.
-        table.take(schedule, of: name, at: WallTime(seconds: 9_000), TimetableTests.utc)
-        #expect(table.next(of: name) == WallTime(seconds: 7_200))
+        table.setSchedule(schedule, of: name, at: WallTime(seconds: 9_000), TimetableTests.utc)
+        #expect(table.nextStartTime(of: name) == WallTime(seconds: 7_200))
         // The clock was a month ahead, and is put back.
-        #expect(table.due(at: WallTime(seconds: 2_600_000), TimetableTests.utc) == [name])
-        #expect(table.due(at: WallTime(seconds: 9_000), TimetableTests.utc) == [])
+        #expect(table.takeDueWorkloads(at: WallTime(seconds: 2_600_000), TimetableTests.utc) == [name])
+        #expect(table.takeDueWorkloads(at: WallTime(seconds: 9_000), TimetableTests.utc) == [])
         #expect(table.next == WallTime(seconds: 10_800))
 
         var later = Timetable()
-        later.take(
+        later.setSchedule(
             schedule, of: name, last: WallTime(seconds: 3_600), at: WallTime(seconds: 90_000),
             TimetableTests.utc)
-        #expect(later.due(at: WallTime(seconds: 90_000), TimetableTests.utc) == [name])
-        later.take(Schedule(), of: name, at: WallTime(seconds: 90_000), TimetableTests.utc)
+        #expect(later.takeDueWorkloads(at: WallTime(seconds: 90_000), TimetableTests.utc) == [name])
+        later.setSchedule(Schedule(), of: name, at: WallTime(seconds: 90_000), TimetableTests.utc)
         #expect(later.next == nil)
     }
 
     /// A supervisor whose workload runs as process 10, by its schedule.
     private static func running(_ overlap: Schedule.OverlapPolicy) throws -> InstanceSupervisor {
         var supervisor = InstanceSupervisor()
-        #expect(supervisor.keep(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
-        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(supervisor.orders(at: begin) == [.start(web)])
-        supervisor.started(web, process: 10, at: begin)
+        #expect(
+            supervisor.ensureRunning(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin)
+                == [])
+        #expect(supervisor.dueActions(at: begin) == [] && supervisor.nextDeadline == nil)
+        #expect(supervisor.startScheduledRun(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.dueActions(at: begin) == [.start(web)])
+        supervisor.recordStart(web, process: 10, at: begin)
         return supervisor
     }
 
@@ -60,20 +62,20 @@ import Workloads
         var supervisor = try TimetableTests.running(.forbid)
         let begin = TimetableTests.begin
         let web = TimetableTests.web
-        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], true))
+        #expect(supervisor.startScheduledRun(for: InstanceSupervisorTests.name, at: begin) == ([], true))
         // A running instance goes on by the spec that it began with.
         var changed = try TimetableTests.spec(.forbid)
         changed.configuration = [2]
-        #expect(supervisor.keep(changed, by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(supervisor.ended(web, .exited(code: 0, said: ""), at: begin) == [])
-        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
+        #expect(supervisor.ensureRunning(changed, by: InstanceSupervisorTests.placement, at: begin) == [])
+        #expect(supervisor.recordExit(web, .exited(code: 0, said: ""), at: begin) == [])
+        #expect(supervisor.dueActions(at: begin) == [] && supervisor.nextDeadline == nil)
         #expect(supervisor.restart(web, at: begin) == [])
-        #expect(supervisor.orders(at: begin) == [.start(web)])
-        supervisor.started(web, process: 11, at: begin)
+        #expect(supervisor.dueActions(at: begin) == [.start(web)])
+        supervisor.recordStart(web, process: 11, at: begin)
         #expect(supervisor.stop(web, at: begin) == [.signal(web, process: 11, isLast: false)])
-        #expect(supervisor.ended(web, .killed(signal: 15), at: begin) == [])
-        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(supervisor.orders(at: begin) == [])
+        #expect(supervisor.recordExit(web, .killed(signal: 15), at: begin) == [])
+        #expect(supervisor.startScheduledRun(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.dueActions(at: begin) == [])
     }
 
     @Test("a run that is due while another is active replaces it or runs beside it, as overlap says")
@@ -82,18 +84,20 @@ import Workloads
         let web = TimetableTests.web
         var supervisor = try TimetableTests.running(.replace)
         #expect(
-            supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin)
+            supervisor.startScheduledRun(for: InstanceSupervisorTests.name, at: begin)
                 == ([.signal(web, process: 10, isLast: false)], false))
-        #expect(supervisor.ended(web, .killed(signal: 15), at: begin) == [])
-        #expect(supervisor.orders(at: begin) == [.start(web)])
+        #expect(supervisor.recordExit(web, .killed(signal: 15), at: begin) == [])
+        #expect(supervisor.dueActions(at: begin) == [.start(web)])
 
         supervisor = try TimetableTests.running(.allow)
         let beside = Slot(InstanceSupervisorTests.name, UInt32(Limits.instancesMaximum))
-        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(supervisor.orders(at: begin) == [.start(beside)])
-        #expect(supervisor.kept[beside]?.isExtra == true && supervisor.kept[web]?.isExtra == false)
-        supervisor.started(beside, process: 11, at: begin)
-        #expect(supervisor.ended(beside, .exited(code: 1, said: ""), at: begin) == [.remove(beside)])
+        #expect(supervisor.startScheduledRun(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.dueActions(at: begin) == [.start(beside)])
+        #expect(
+            supervisor.kept[beside]?.isExtraInstance == true && supervisor.kept[web]?.isExtraInstance == false
+        )
+        supervisor.recordStart(beside, process: 11, at: begin)
+        #expect(supervisor.recordExit(beside, .exited(code: 1, said: ""), at: begin) == [.remove(beside)])
         #expect(supervisor.kept.keys.map { $0 } == [web])
     }
 }

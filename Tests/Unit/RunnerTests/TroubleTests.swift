@@ -16,37 +16,38 @@ struct TroubleTests {
         var (supervisor, troubles, now, slot) = (
             InstanceSupervisor(), ServiceTroubles(), InstanceSupervisorTests.begin, Slot(spec.workload)
         )
-        _ = supervisor.keep(spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
+        _ = supervisor.ensureRunning(
+            spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
         func pass(_ seconds: UInt64) {
-            troubles.review(supervisor, at: now)
+            troubles.updateHealth(supervisor, at: now)
             now = now + .seconds(seconds)
-            troubles.review(supervisor, at: now)
+            troubles.updateHealth(supervisor, at: now)
         }
         for round in 0..<5 {
-            supervisor.started(slot, process: 7, at: now)
+            supervisor.recordStart(slot, process: 7, at: now)
             pass(seconds)
             #expect(troubles.troubles(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
-            troubles.ended(try #require(supervisor.kept[slot]), .killed(signal: 11), "ended", at: now)
-            _ = supervisor.ended(slot, .killed(signal: 11), at: now)
+            troubles.recordExit(try #require(supervisor.kept[slot]), .killed(signal: 11), "ended", at: now)
+            _ = supervisor.recordExit(slot, .killed(signal: 11), at: now)
             pass(60)
         }
-        supervisor.started(slot, process: 7, at: now)
+        supervisor.recordStart(slot, process: 7, at: now)
         pass(max(6, seconds * 2))
         #expect(troubles.troubles(on: "a").isEmpty)
     }
 
     @Test("a backup is late an hour after its time, or once it has failed")
     func backups() throws {
-        var (settings, state) = (BackupSettings(), VolumeRecord.Backups())
+        var (settings, state) = (BackupSettings(), VolumeRecord.BackupStatus())
         try settings.schedule.read("@every 6h")
         let made = WallTime(seconds: 1_800_000_000)
         let limit = made + .seconds(6 * 3_600) + Limits.backupDelayMaximum
-        #expect(state.lateness(settings, appliedAt: made, at: made) == nil)
-        #expect(state.lateness(settings, appliedAt: made, at: limit) != nil)
+        #expect(state.problemDescription(settings, appliedAt: made, at: made) == nil)
+        #expect(state.problemDescription(settings, appliedAt: made, at: limit) != nil)
         state.time = UInt64(made.seconds)
-        #expect(state.lateness(settings, appliedAt: made, at: limit) == nil)
-        #expect(state.lateness(settings, appliedAt: made, at: limit + .seconds(1)) != nil)
+        #expect(state.problemDescription(settings, appliedAt: made, at: limit) == nil)
+        #expect(state.problemDescription(settings, appliedAt: made, at: limit + .seconds(1)) != nil)
         state.trouble = "rest:https://ann:hunter2@host/"
-        #expect(state.lateness(settings, appliedAt: made, at: made)?.contains("hunter2") == false)
+        #expect(state.problemDescription(settings, appliedAt: made, at: made)?.contains("hunter2") == false)
     }
 }

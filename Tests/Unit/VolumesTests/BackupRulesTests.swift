@@ -92,7 +92,7 @@ struct BackupRulesTests {
         #expect(expired(rules, 7, 1) == ["ahead"])
 
         func isOwed(made: UInt64, found: UInt64) -> Bool {
-            var last = VolumeRecord.Backups()
+            var last = VolumeRecord.BackupStatus()
             (last.time, last.foundTime) = (made, found)
             return BackupRules.isOwed([BackupSettings()], after: last, at: WallTime(seconds: 1_000)) { _ in 0
             }

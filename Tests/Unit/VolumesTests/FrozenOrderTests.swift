@@ -28,8 +28,10 @@ struct FrozenOrderTests {
         return workload.spec(continuing: nil)
     }
 
-    private func work(_ name: String, _ volumes: [String], on home: String) throws -> PlacedList.Work {
-        var work = PlacedList.Work(try WorkloadName(argument: name))
+    private func work(_ name: String, _ volumes: [String], on home: String) throws
+        -> PlacedWorkloadList.PlacedWorkload
+    {
+        var work = PlacedWorkloadList.PlacedWorkload(try WorkloadName(argument: name))
         work.volumes = volumes
         work.placement.home = home
         return work

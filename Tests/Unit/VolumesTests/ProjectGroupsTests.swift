@@ -65,7 +65,7 @@ struct ProjectGroupsTests {
             })
         var statuses = hosts.map(\.hostStatus)
         var record = LineageRecord()
-        record.hold = isLost ? LineageRecord.Hold(.missing) : nil
+        record.hold = isLost ? LineageRecord.StartBlocker(.missing) : nil
         statuses[0].details.lineages = ["shop/db": record, "shop/web": record]
         for (holder, volume) in zip(holders, group.volumes) {
             var copy = VolumeRecord(volumes: [volume], epoch: 0)
@@ -73,7 +73,8 @@ struct ProjectGroupsTests {
             statuses[holder].details.volumeRecords.append(copy)
         }
         let view = VolumeView(
-            PlacedList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }, seen: [:], now: 1
+            PlacedWorkloadList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) },
+            seen: [:], now: 1
         )
         #expect(view.units(of: group).count == (isLost ? 2 : 1))
     }

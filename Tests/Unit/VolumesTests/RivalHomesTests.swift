@@ -62,10 +62,10 @@ struct RivalHomesTests {
     private func jobs(_ specs: [WorkloadSpec], _ hosts: [ViewedHost], on own: String = "a") -> [VolumeJob
         .Kind]
     {
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         list.host = own
         list.works = specs.map { spec in
-            var work = PlacedList.Work(spec.workload)
+            var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             return work
         }
@@ -154,7 +154,9 @@ struct RivalHomesTests {
         "the home starts beside its rival's copy, but not beside a later epoch or a copy of its own later writes"
     )
     func gate() {
-        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> LineageRecord.Hold.Reason? {
+        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> LineageRecord.StartBlocker
+            .Reason?
+        {
             var copy = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
             copy.source = source
             copy.lineages["shop/data"] = restored(id: 2, epoch: epoch).lineage

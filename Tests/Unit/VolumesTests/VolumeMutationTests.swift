@@ -121,7 +121,7 @@ import Workloads
             .edits(volume: "shop/data", workload: "shop/db", [1]),
         ]
         var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))
-        lineage.offer(lineage.point, to: "b")
+        lineage.recordOffer(lineage.point, to: "b")
         var record = LineageRecord()
         record.lineage = lineage
         record.hold = .init(.behind, host: "b")

@@ -9,17 +9,19 @@ import SystemIO
 import Workloads
 
 package enum HostMembership {
-    package static func dismissal(_ paths: MeshPaths) -> HostDismissal? {
+    package static func dismissal(_ paths: MeshPaths) -> HostExclusionReason? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         if OriginalHost.restoration(in: paths.replacedFile, of: issuer.signingKey) != nil { return .replaced }
         let trust = OrderTrust(bundle: files.bundle, revoked: HeldPolicy.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
-        return HostDismissal(of: issuer, trust, cloned: cloned, paths)
+        return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
     /// Returns the reason why this host can't run workloads, with its remedy, or nil if there is none.
     package static func problem(_ paths: MeshPaths) -> Finding? {
-        if let dismissal = dismissal(paths) { return .bad("host", dismissal.what, fix: dismissal.fix) }
+        if let dismissal = dismissal(paths) {
+            return .bad("host", dismissal.problemDescription, fix: dismissal.fix)
+        }
         guard let files = try? TrustFiles(paths), let issuer = invalidIssuer(files) else { return nil }
         let fault: String =
             issuer.notAfter <= KeyFiles.now()

@@ -76,7 +76,7 @@ package enum DomainChecks {
 
     private static func ownParts(_ paths: MeshPaths) -> [Finding] {
         ((try? StoredAlerts(paths))?.status.troubles ?? []).filter { trouble in
-            trouble.kind.isOfService && trouble.workload.map(IdentityPattern.meshOwn.matches) == true
+            trouble.kind.concernsService && trouble.workload.map(IdentityPattern.meshOwn.matches) == true
         }.map { .bad("mesh", $0.line, fix: "see mesh logs \($0.name) on \($0.host)") }
     }
 }

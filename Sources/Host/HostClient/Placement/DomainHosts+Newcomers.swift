@@ -34,7 +34,7 @@ extension DomainHosts {
 
     /// Returns whether a host that has just joined has no final answer yet. Such a host sends its first status late, and then
     /// briefly lacks the key to decrypt the order.
-    func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
+    func awaitsNewHost(_ answers: [HostPlacementReport]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         return newHosts().contains { !heard.contains($0) }
     }

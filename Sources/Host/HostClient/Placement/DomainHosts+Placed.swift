@@ -9,8 +9,8 @@ import SidecarProtocol
 import Workloads
 
 extension DomainHosts {
-    package func placed() throws(CommandError) -> PlacedList {
-        guard case .placed(let list) = try ask(.placed) else { return PlacedList() }
+    package func placed() throws(CommandError) -> PlacedWorkloadList {
+        guard case .placed(let list) = try ask(.placed) else { return PlacedWorkloadList() }
         return list
     }
 

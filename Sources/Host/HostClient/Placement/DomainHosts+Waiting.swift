@@ -66,13 +66,13 @@ extension DomainHosts {
             {
                 return failure
             }
-            if isChange, duration > Limits.trialDuration.milliseconds, !view.hasProved(name) {
+            if isChange, duration > Limits.trialDuration.milliseconds, !view.hasProvedNewestVersion(name) {
                 return .failed(
                     "was not ready within 10 min of the update",
                     fix: "see mesh ps, or mesh rollback \(name)")
             }
             if duration > Limits.trialDuration.milliseconds, waitReason == nil, scope == .host,
-                !view.newestInstances(of: name).contains(where: { $0.claim.signs.contains(.started) })
+                !view.newestInstances(of: name).contains(where: { $0.claim.flags.contains(.started) })
             {
                 return .failed("has not started within 10 min", fix: "see mesh ps, and mesh logs \(name)")
             }
@@ -91,13 +91,13 @@ extension DomainHosts {
     private func launched(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError) -> [PlacedInstance]?
     {
         let found: [PlacedInstance] = view.newestInstances(of: name)
-        for instance in found where instance.claim.signs.isDisjoint(with: [.settled, .failed]) {
-            guard instance.claim.signs.contains(.ended) else { return nil }
+        for instance in found where instance.claim.flags.isDisjoint(with: [.settled, .failed]) {
+            guard instance.claim.flags.contains(.ended) else { return nil }
             let others: [InstanceStatus]? = try all().first { $0.hostStatus.host == instance.host }?
                 .hostStatus.details.instances
             let rows: [ManagedWorkload] =
                 instance.host == view.hostStatus.host
-                ? try runner.list() : (others ?? []).map { $0.row(at: WallTime.current()) }
+                ? try runner.list() : (others ?? []).map { $0.managedWorkload(at: WallTime.current()) }
             // A launcher that can't execute its program exits with 125 to 127.
             guard let code = rows.first(where: { $0.slot == instance.slot })?.exitCode,
                 !(125...127).contains(code)
@@ -117,7 +117,7 @@ extension DomainHosts {
             guard !view.isMet(need, byNewest: true) else { return true }
             let reason: WaitReason = .need(need, view.state(of: need, in: scope))
             let hasFailed: Bool = view.newestInstances(of: need.workload).contains {
-                $0.claim.signs.contains(.failed)
+                $0.claim.flags.contains(.failed)
             }
             if reason.isStuck || hasFailed { failure = try wording(of: reason) }
             if MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.examinationMilliseconds,
@@ -146,14 +146,14 @@ extension DomainHosts {
 
     /// Returns a failure that explains why the order of this version is no longer current.
     private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
-        var found: (host: String, setback: Setback)?
+        var found: (host: String, setback: DeploymentSetback)?
         // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
         ) {
             () throws(CommandError) in
             found = try view().setbacks.first { _, setback in
-                setback.workload == name && setback.version == version && setback.hasReplaced
+                setback.workload == name && setback.version == version && setback.wasOrderReplaced
             }
             return found != nil
         }
@@ -186,18 +186,19 @@ extension DomainHosts {
 
     /// Returns the unresponsive hosts that were running the workload according to their last status.
     package func silentHosts(running name: WorkloadName) throws(CommandError) -> [String] {
-        try all().filter { !$0.isAlive && $0.hostStatus.runs(name) }.map(\.hostStatus.host).sorted()
+        try all().filter { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) }.map(\.hostStatus.host)
+            .sorted()
     }
 
     /// Returns a failure if the deployment can't succeed, or nil to keep waiting.
     ///
     /// - Parameter hasSettled: whether enough time has passed that a blocked volume probably reflects an examination for this order.
     private func failure(
-        of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer,
+        of name: WorkloadName, _ progress: RolloutProgress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool
     ) throws(CommandError) -> Outcome? {
         let fix = scope == .host ? "see mesh ps and the workload's output" : "see mesh why \(name)"
-        let answers = view.answers(to: name)
+        let answers = view.hostResponses(to: name)
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
         case .failed(let instance):

@@ -110,7 +110,7 @@ package struct DomainHosts {
     }
 
     func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
-        guard scope == .domain else { return order.unsigned() }
+        guard scope == .domain else { return order.encodedUnsigned() }
         guard let key else {
             throw CommandError(
                 "this host has no operator key, so other hosts would reject its deployments",
@@ -141,7 +141,7 @@ package struct DomainHosts {
     }
 
     /// Returns the domain's other hosts that are missing from `answers`, because they have sent no status.
-    func unheard(_ answers: [HostAnswer]) -> [String] {
+    func unheard(_ answers: [HostPlacementReport]) -> [String] {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 

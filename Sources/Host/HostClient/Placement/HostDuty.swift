@@ -36,7 +36,8 @@ package enum HostDuty {
     package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(
-            try hostStatus(of: host, hosts).assignments.filter { !$0.value.isOver }.keys.map(\.workload)
+            try hostStatus(of: host, hosts).assignments.filter { !$0.value.hasFinishedRun }.keys.map(
+                \.workload)
         ).sorted()
         guard try !isAlive(host, hosts) else {
             return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }

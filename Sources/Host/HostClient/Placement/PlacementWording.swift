@@ -6,7 +6,7 @@ import Orders
 import Placement
 import Workloads
 
-extension HostAnswer {
+extension HostPlacementReport {
     /// The answer as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
@@ -46,7 +46,7 @@ extension HostPressure {
     }
 }
 
-extension HostAnswer.Obstacle {
+extension HostPlacementReport.Obstacle {
     fileprivate var wording: String {
         switch self {
         case .duty(let duty): "it is \(duty.rawValue)"
@@ -68,7 +68,7 @@ extension BudgetWait {
     }
 }
 
-extension Setback {
+extension DeploymentSetback {
     /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.
@@ -102,8 +102,8 @@ extension DomainHosts {
         if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
             wait = ", and waits " + (try wording(of: try resolved(waitReason)))
         }
-        return view.answers(to: name).map { answer in
-            Opinion(host: answer.host, says: answer.wording + (answer.isWilling ? wait : ""))
+        return view.hostResponses(to: name).map { answer in
+            Opinion(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
         }
     }
 
@@ -122,7 +122,8 @@ extension DomainHosts {
         }
     }
 
-    private func wording(of state: WaitReason.Needed, _ need: StartDependency) throws(CommandError) -> String
+    private func wording(of state: WaitReason.DependencyState, _ need: StartDependency) throws(CommandError)
+        -> String
     {
         switch state {
         case .unknown: return scope == .host ? "isn't managed here" : "is not deployed in the domain"
@@ -133,7 +134,7 @@ extension DomainHosts {
         case .instance(nil, _): return ""
         case .instance(let instance?, let isStuck):
             if isStuck { return try wording(ofFailed: instance) }
-            guard instance.claim.signs.contains(.started) else { return "is starting" }
+            guard instance.claim.flags.contains(.started) else { return "is starting" }
             guard need.condition == .healthy else { return "runs" }
             return "is starting" + (try details(of: instance)?.health?.reason).behindColon
         }
@@ -142,7 +143,7 @@ extension DomainHosts {
     /// Describes a failed instance, such as `ended with exit code 3: no config` or `is unhealthy: status 503`.
     package func wording(ofFailed instance: PlacedInstance) throws(CommandError) -> String {
         let kept = try details(of: instance)
-        if instance.claim.signs.contains(.unhealthy) {
+        if instance.claim.flags.contains(.unhealthy) {
             return "is unhealthy" + (kept?.health?.reason).behindColon
         }
         return kept.map { "ended with \($0.lastEnd)" } ?? "exited on \(instance.host)"

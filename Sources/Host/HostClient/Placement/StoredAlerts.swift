@@ -26,7 +26,7 @@ package struct StoredAlerts {
     }
 
     /// Writes alert conditions to a file that the runner reads. Errors are ignored, because the caller writes again at its next check.
-    package static func write(_ troubles: [Trouble], to file: String, _ paths: MeshPaths) {
+    package static func write(_ troubles: [AlertCondition], to file: String, _ paths: MeshPaths) {
         let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
         try? KeyFiles.makeDirectory(paths.alertsDirectory)
@@ -108,7 +108,7 @@ package struct StoredAlerts {
     }
 }
 
-extension Trouble {
+extension AlertCondition {
     /// The alert as a line of a list.
     package var line: String { Table.visible("\(title)\(name.isEmpty ? "" : " on \(host)"): \(text)") }
 }

@@ -36,7 +36,7 @@ package enum ReservedNamespace {
         return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
     }
 
-    package static func intruders(among works: [PlacedList.Work]) -> Set<WorkloadName> {
+    package static func intruders(among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<WorkloadName> {
         intruders(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
     }
 

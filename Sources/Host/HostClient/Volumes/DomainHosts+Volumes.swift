@@ -57,7 +57,7 @@ extension DomainHosts {
     }
 
     package func volumeView() throws(CommandError) -> VolumeView {
-        let list: PlacedList = try placed()
+        let list: PlacedWorkloadList = try placed()
         let known: [String: KnownHost] = KnownHosts.saved(runner.paths)
         let hosts: [Host] = try all().map {
             Host(
@@ -76,12 +76,12 @@ extension DomainHosts {
     /// Returns the volume groups of this scope.
     ///
     /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
-    package func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty })
+    package func groups(where isWanted: (PlacedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty })
         throws(CommandError)
         -> [VolumeGroup]
     {
         var members: [VolumeGroup.Member] = []
-        for work in try placed().works where (scope == .host || !work.home.isEmpty) && isWanted(work) {
+        for work in try placed().works where (scope == .host || !work.homeHost.isEmpty) && isWanted(work) {
             guard case .run(let spec, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
                 continue
             }
@@ -131,7 +131,7 @@ extension DomainHosts {
     ///
     /// - Parameter text: the volume's name, as for `group(withVolume:)`.
     package func split(of text: String) throws(CommandError) -> VolumeSplit? {
-        let works: [PlacedList.Work] = try placed().works
+        let works: [PlacedWorkloadList.PlacedWorkload] = try placed().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
         return VolumeSplit.all(in: works).first { meant == [$0.volume] }
     }

@@ -54,7 +54,7 @@ package struct ForecastReport {
         let groups: [VolumeGroup] = try own.groups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
         // Build a status with the volume records, because the status of the local scope has none.
-        let list: PlacedList = try own.placed()
+        let list: PlacedWorkloadList = try own.placed()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
         let view = VolumeView(
@@ -188,7 +188,7 @@ extension ForecastReport.Row {
                 + "different points in time"
             guard fix.isEmpty else { return }
             let isSpread: Bool = view.list.works.contains {
-                line.apart.contains($0.workload.description) && $0.home != line.group?.home
+                line.apart.contains($0.workload.description) && $0.homeHost != line.group?.home
             }
             fix =
                 (isSpread

@@ -10,7 +10,7 @@ import Workloads
 package struct HeldVolume {
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    package let hold: LineageRecord.Hold
+    package let hold: LineageRecord.StartBlocker
     /// The user's directory if the volume is a bind mount; otherwise empty.
     package let location: String
     private let disks: [String]

@@ -42,12 +42,12 @@ package struct PendingWorkload {
         // A host that hasn't received the domain's state can't know what is running.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
-            host.hostStatus.assignments.filter { host.isAlive || $0.value.isOver }.keys
+            host.hostStatus.assignments.filter { host.isAlive || $0.value.hasFinishedRun }.keys
         }
         let running = Set(claims.map(\.workload))
         var waiting: [PendingWorkload] = []
         for work in list.works
-        where work.isWanted && !running.contains(work.workload)
+        where work.shouldRun && !running.contains(work.workload)
             && !IdentityPattern.meshOwn.matches(work.workload)
             && (name == nil || work.workload == name)
         {
@@ -62,8 +62,10 @@ package struct PendingWorkload {
     /// Returns the services that their home host has accepted but doesn't start.
     package static func onHome(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         var held: [PendingWorkload] = []
-        for work in try hosts.placed().works where work.isWanted {
-            guard let volume = try HeldVolume(among: work.volumes, home: work.home, hosts) else { continue }
+        for work in try hosts.placed().works where work.shouldRun {
+            guard let volume = try HeldVolume(among: work.volumes, home: work.homeHost, hosts) else {
+                continue
+            }
             held.append(PendingWorkload(work, reason: volume.reason, advice: volume.advice))
             held[held.count - 1].isHeld = true
         }
@@ -75,12 +77,12 @@ package struct PendingWorkload {
 
     /// Returns the services whose home host doesn't create a volume, because another order names a different home host for it.
     private static func ofSplits(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
-        let works: [PlacedList.Work] = try hosts.placed().works
+        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placed().works
         let splits: [VolumeSplit] = VolumeSplit.all(in: works)
         let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.all()
-        return works.filter(\.isWanted).compactMap { work in
+        return works.filter(\.shouldRun).compactMap { work in
             guard
-                let lineages = known.first(where: { $0.hostStatus.host == work.home })?.hostStatus.details
+                let lineages = known.first(where: { $0.hostStatus.host == work.homeHost })?.hostStatus.details
                     .lineages,
                 let split = splits.first(where: {
                     work.volumes.contains($0.volume) && lineages[$0.volume] == nil
@@ -93,11 +95,11 @@ package struct PendingWorkload {
     /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
     private static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         let list = try hosts.placed()
-        let works = list.works.filter { $0.isWanted && $0.placement.data.lease != nil }
+        let works = list.works.filter { $0.shouldRun && $0.placement.data.lease != nil }
         guard !works.isEmpty else { return [] }
         let known = try hosts.all()
         return works.compactMap { work in
-            guard known.contains(where: { $0.hostStatus.host == work.home && $0.isAlive }),
+            guard known.contains(where: { $0.hostStatus.host == work.homeHost && $0.isAlive }),
                 let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
                 case let silent = lease.voters.hosts.filter({ voter in
                     known.contains { $0.hostStatus.host == voter && !$0.isAlive }
@@ -107,7 +109,7 @@ package struct PendingWorkload {
             return PendingWorkload(
                 work,
                 reason:
-                    "\(work.home) has no lease, because too many of its voters are unreachable: "
+                    "\(work.homeHost) has no lease, because too many of its voters are unreachable: "
                     + silent.joined(separator: ", "),
                 advice: [
                     "the service resumes once they are back, here or on the host that has taken over",
@@ -117,22 +119,23 @@ package struct PendingWorkload {
         }
     }
 
-    private init(_ work: PlacedList.Work, reason: String, advice: [String]) {
+    private init(_ work: PlacedWorkloadList.PlacedWorkload, reason: String, advice: [String]) {
         workload = work.workload
-        home = work.home
+        home = work.homeHost
         self.reason = reason
         self.advice = advice
     }
 
     private init(
-        _ work: PlacedList.Work, _ known: [DomainHosts.Host], _ list: PlacedList, _ hosts: DomainHosts
+        _ work: PlacedWorkloadList.PlacedWorkload, _ known: [DomainHosts.Host], _ list: PlacedWorkloadList,
+        _ hosts: DomainHosts
     ) throws(CommandError) {
         workload = work.workload
-        home = work.home
-        let host = known.first { $0.hostStatus.host == work.home }
-        guard !work.home.isEmpty, host?.isAlive != true else {
+        home = work.homeHost
+        let host = known.first { $0.hostStatus.host == work.homeHost }
+        guard !work.homeHost.isEmpty, host?.isAlive != true else {
             let says = try hosts.opinions(of: work.workload).filter {
-                work.home.isEmpty || $0.host == work.home
+                work.homeHost.isEmpty || $0.host == work.homeHost
             }
             reason =
                 says.isEmpty
@@ -143,28 +146,28 @@ package struct PendingWorkload {
         }
         let gone = host == nil ? "is off" : "is not responding"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
-        let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
+        let command = "mesh hosts drain \(work.homeHost) --off" + (isMinority ? " --yes" : "")
         let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(
             where: \.pinsWorkloadToHost)
         if let fixed {
-            reason = "\(fixed.displayName) stays on \(work.home), which \(gone)"
-            advice = ["once \(work.home) is back, the service resumes there"]
+            reason = "\(fixed.displayName) stays on \(work.homeHost), which \(gone)"
+            advice = ["once \(work.homeHost) is back, the service resumes there"]
             return
         }
         guard !work.volumes.isEmpty else {
-            reason = "it must never run twice, and is assigned to \(work.home), which \(gone)"
-            advice = ["if \(work.home) is permanently off, start the service elsewhere: \(command)"]
+            reason = "it must never run twice, and is assigned to \(work.homeHost), which \(gone)"
+            advice = ["if \(work.homeHost) is permanently off, start the service elsewhere: \(command)"]
             return
         }
         let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
-        let copies = try hosts.volumeView().copies(of: group?.volumes ?? work.volumes, home: work.home)
-        let own = copies.all.first { $0.host == work.home }
+        let copies = try hosts.volumeView().copies(of: group?.volumes ?? work.volumes, home: work.homeHost)
+        let own = copies.all.first { $0.host == work.homeHost }
         reason =
-            "its data is on \(work.home), which \(gone)"
+            "its data is on \(work.homeHost), which \(gone)"
             + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
         let startAtBoot =
             host == nil
-            ? "mesh hosts uncordon \(work.home) resumes the service there" : "the service resumes there"
+            ? "mesh hosts uncordon \(work.homeHost) resumes the service there" : "the service resumes there"
         var takeover: [String] = []
         if let group, let report = try TakeoverReport(group, hosts) {
             takeover = [report.isReady ? "another host takes over within seconds" : report.line]
@@ -176,14 +179,14 @@ package struct PendingWorkload {
 
     /// Returns advice on how to start the workload without its lost home host.
     private static func ways(
-        _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
+        _ work: PlacedWorkloadList.PlacedWorkload, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
         _ startAtBoot: String
     ) -> [String] {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
             ["\($0.host), which is not responding, has a copy that \(copies.wording(of: $0))"]
         }
-        guard let copy = copies.living(but: work.home), copy.lacking.isEmpty else {
-            let partial: [String]? = copies.acceptable(but: work.home).map {
+        guard let copy = copies.living(but: work.homeHost), copy.lacking.isEmpty else {
+            let partial: [String]? = copies.acceptable(but: work.homeHost).map {
                 [
                     "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.wording(of: $0)); "
                         + "to start the service there, with that volume empty: "
@@ -191,21 +194,21 @@ package struct PendingWorkload {
                 ]
             }
             return (newer ?? []) + (partial ?? []) + [
-                "once \(work.home) is back, \(startAtBoot)",
+                "once \(work.homeHost) is back, \(startAtBoot)",
                 "from a backup: mesh volume restore\(work.placement.data.backup == nil ? "" : " --backup \(work.volumes[0])") on another host,"
                     + " and then \(command)",
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }
-        if copies.successor(of: work.home, isCopied: isCopied) == copy {
+        if copies.successor(of: work.homeHost, isCopied: isCopied) == copy {
             guard copy.held != nil else {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }
             return [
-                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, "
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.homeHost) is off, "
                     + "start the service from that copy, without later writes: \(command)",
-                "if \(work.home) is permanently lost, do the same and revoke its access: "
-                    + "mesh hosts remove \(work.home)",
+                "if \(work.homeHost) is permanently lost, do the same and revoke its access: "
+                    + "mesh hosts remove \(work.homeHost)",
             ]
         }
         return (newer ?? []) + [

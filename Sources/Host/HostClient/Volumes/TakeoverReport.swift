@@ -50,7 +50,7 @@ package struct TakeoverReport {
             text = "no takeover now: of the voters \(voters), too few are reachable besides \(group.home)"
             fix = "bring the others back, or add a host"
         } else if !others.contains(where: {
-            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayOperate)
+            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayDeploy)
         }) {
             text = "no takeover: no host besides \(group.home) has an operator key for it"
             fix = "give another host a key: mesh trust operator-key"

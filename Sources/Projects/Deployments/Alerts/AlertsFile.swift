@@ -116,7 +116,7 @@ package enum AlertsFile {
     private static func filter(
         _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: Reader
     ) throws(ConfigurationProblem) {
-        let kinds = Trouble.Kind.allCases.map(\.rawValue)
+        let kinds = AlertCondition.Kind.allCases.map(\.rawValue)
         for item in values["only"].map(Reader.items) ?? [] {
             let kind = try reader.text(item, "only").lowercased()
             guard kinds.contains(kind) else {

@@ -17,18 +17,19 @@ enum ClaimChecks {
         throws
     {
         let names = Set(applied.map(\.spec.workload) + removed)
-        let works: [PlacedList.Work] = try [DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
+        let works: [PlacedWorkloadList.PlacedWorkload] = try [DomainHosts(runner), DomainHosts(own: runner)]
+            .compactMap { $0 }
             .flatMap { try $0.placed().works }
-        let others: [PlacedList.Work] = works.filter { !names.contains($0.workload) }
+        let others: [PlacedWorkloadList.PlacedWorkload] = works.filter { !names.contains($0.workload) }
         for workload in applied {
             let name: WorkloadName = workload.spec.workload
-            let own: PlacedList.Work? = works.first { $0.workload == name }
+            let own: PlacedWorkloadList.PlacedWorkload? = works.first { $0.workload == name }
             for line in workload.configuration.publish {
                 guard
                     let site = others.first(where: {
-                        $0.isWanted && $0.placement.siteClaimTime(at: line.port) != nil
+                        $0.shouldRun && $0.placement.siteClaimTime(at: line.port) != nil
                     }),
-                    own?.isWanted != true || !publishes(name, line.port, runner.paths)
+                    own?.shouldRun != true || !publishes(name, line.port, runner.paths)
                 else { continue }
                 throw CommandError(
                     "\(name): port \(line.port) serves the site \(site.placement.sites.first.map { $0.names[0] + " " } ?? "")of \(site.workload); nothing was changed",

@@ -91,16 +91,16 @@ package struct EjectedProject {
     private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
         // Include services of unselected profiles, and services that have been removed from the compose file.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
-        let works: [PlacedList.Work] = try hosts.placed().works.filter {
+        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placed().works.filter {
             $0.workload.namespace == plan.namespace
                 && ($0.source == compose.source || known.contains($0.workload.name))
         }
         var names: [WorkloadName] = []
         for work in works {
             let order: PlacementOrder? = try hosts.acceptedOrder(.order(work.workload))
-            if work.isWanted || order?.isPause == true { names.append(work.workload) }
+            if work.shouldRun || order?.isPause == true { names.append(work.workload) }
         }
-        isRunning = isRunning || works.contains(where: \.isWanted)
+        isRunning = isRunning || works.contains(where: \.shouldRun)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {
             throw CommandError(
                 "this host has no operator key for \(name)",

@@ -49,9 +49,9 @@ extension DomainHosts {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
         try domain?.waitUntilHeard()
-        let works: [PlacedList.Work] =
+        let works: [PlacedWorkloadList.PlacedWorkload] =
             try DomainHosts(own: runner).placed().works + (domain?.placed().works ?? [])
-        return works.contains { $0.isWanted && names.contains($0.workload) }
+        return works.contains { $0.shouldRun && names.contains($0.workload) }
     }
 }
 

@@ -196,7 +196,7 @@ struct FactGatherer {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
-            lasts = try hosts.view().lasts(name, in: scope)
+            lasts = try hosts.view().staysUp(name, in: scope)
             return lasts != nil
         }
         return lasts ?? true

@@ -50,12 +50,12 @@ package struct ManagedOutcomes {
                 if instances.isEmpty {
                     OutcomeText("no instances to run", json: "has no instances to run")
                 } else if instances.contains(where: {
-                    $0.claim.signs.contains(.ended) && $0.claim.standing != .ready
+                    $0.claim.flags.contains(.ended) && $0.claim.standing != .ready
                 }) {
                     "was started, but exited with an error; see mesh logs \(workload)"
                 } else if hosts.scope == .domain {
                     OutcomeText("running on \(names)", json: "runs on \(names)")
-                } else if instances.allSatisfy({ $0.claim.signs.contains(.succeeded) }) {
+                } else if instances.allSatisfy({ $0.claim.flags.contains(.succeeded) }) {
                     OutcomeText("completed with exit code 0", json: "has run, and ended with exit code 0")
                 } else {
                     OutcomeText("running", json: "runs")

@@ -30,7 +30,7 @@ struct StateWait {
             name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth,
             awaitsOnlyLaunch: state.exitRule == .ignored, deadline: deadline)
         guard state.exitRule == .fails, case .runs(let instances) = outcome,
-            instances.contains(where: \.claim.isOver)
+            instances.contains(where: \.claim.hasFinishedRun)
         else { return outcome }
         return .failed(
             "has exited, but --wait requires it to be running",
@@ -51,7 +51,7 @@ struct StateWait {
     private func afterStart(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
         guard case .runs(let instances) = outcome else { return outcome }
         // Check for a failed exit, because a scheduled workload is reported as ready even if the requested run has failed.
-        if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
+        if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
         {
             return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps and the workload's output")
         }

@@ -29,7 +29,8 @@ package enum OwnWork {
     /// - Returns: messages for the user who has invited or joined.
     package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
         do {
-            let works: [PlacedList.Work] = try DomainHosts(own: domain.runner).placed().works
+            let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner).placed()
+                .works
             guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })
             else {
                 return []

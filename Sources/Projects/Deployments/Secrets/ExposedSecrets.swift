@@ -19,7 +19,7 @@ package enum ExposedSecrets {
         // host may run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
-        let earlier = EarlierHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
+        let earlier = PlainTextOrderHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
         var hasOthers = false
         let lines: [String] = FileBytes.names(in: paths.ordersDirectory(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
@@ -30,7 +30,7 @@ package enum ExposedSecrets {
             // A spec without a salt predates the encryption of deployment orders, so any host could read it.
             guard
                 names.isEmpty || names.contains(where: { $0.matches(spec.workload) }) || spec.saltLine.isEmpty
-                    || earlier.needPlainText(of: spec.workload)
+                    || earlier.requirePlainTextOrders(of: spec.workload)
             else {
                 hasOthers = hasOthers || !found.isEmpty
                 return nil

@@ -17,7 +17,7 @@ package enum SealChecks {
         guard let domain = DomainHosts.running(paths), let all = try? domain.all(), all.count > 1 else {
             return []
         }
-        let earlier = EarlierHosts(all, paths)
+        let earlier = PlainTextOrderHosts(all, paths)
         var findings: [Finding] = earlier.names.sorted { $0.key < $1.key }.map { host, patterns in
             let names = patterns.filter { $0 != .meshOwn }.map(\.description).joined(separator: ", ")
             return .note(
@@ -49,8 +49,8 @@ package enum SealChecks {
         guard let domain = DomainHosts.running(paths) else { return nil }
         let names: [WorkloadName] = applied.filter(domain.mayOperate)
         let all = try domain.all()
-        let earlier = EarlierHosts(all, paths)
-        let plain = names.filter(earlier.needPlainText)
+        let earlier = PlainTextOrderHosts(all, paths)
+        let plain = names.filter(earlier.requirePlainTextOrders)
         let guests: [String] = KnownHosts.saved(paths).values.filter { host in
             !host.names.isEmpty && plain.contains { name in !host.names.contains { $0.matches(name) } }
         }.map(\.name)
@@ -61,7 +61,7 @@ package enum SealChecks {
     }
 }
 
-extension EarlierHosts {
+extension PlainTextOrderHosts {
     init(_ all: [DomainHosts.Host], _ paths: MeshPaths) {
         self.init(
             all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.saved(paths),

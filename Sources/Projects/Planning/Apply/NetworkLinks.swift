@@ -110,7 +110,7 @@ package struct NetworkLinks {
             if !isSibling { draft.plan.linked.append(name) }
             spec.statedLaunchVersion = spec.launchVersion
             (spec.compiled, spec.configuration) = (
-                after.encoded(), Array(YAMLText.file(after).utf8) + spec.saltLine
+                after.encoded(), Array(YAMLText.configFileText(after).utf8) + spec.saltLine
             )
             var order = PlannedOrder(
                 name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")

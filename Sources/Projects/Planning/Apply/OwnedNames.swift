@@ -37,7 +37,9 @@ struct OwnedNames {
 
     private func refuseTaken(_ specs: [WorkloadSpec], by domain: ScopeFacts) throws(PlanRefusal) {
         let names = Set(specs.map(\.workload))
-        let taken: [PlacedList.Work] = domain.view.list.works.filter { names.contains($0.workload) }
+        let taken: [PlacedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
+            names.contains($0.workload)
+        }
         guard taken.isEmpty else { throw refusal(of: taken, domain.view.hosts) }
         // Ignore workloads that already have a deployment order on this host, because this command doesn't start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
@@ -49,7 +51,8 @@ struct OwnedNames {
             fix: "apply it again once more hosts are reachable (mesh ps --wide), or apply it on one of them")
     }
 
-    private func refusal(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> PlanRefusal {
+    private func refusal(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost]) -> PlanRefusal
+    {
         let own: [String] = works.map(\.workload).filter { facts.own.orders[$0] != nil }.map(\.description)
         let rest: String =
             own.isEmpty
@@ -61,21 +64,21 @@ struct OwnedNames {
             fix: operators(of: works, hosts) + rest)
     }
 
-    private func state(of work: PlacedList.Work, _ hosts: [ViewedHost]) -> String {
+    private func state(of work: PlacedWorkloadList.PlacedWorkload, _ hosts: [ViewedHost]) -> String {
         let places: [String] = hosts.filter { host in
             host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == work.workload }
         }.map(\.hostStatus.host)
         if !places.isEmpty { return "runs \(work.workload) on \(places.sorted().joined(separator: ", "))" }
-        if !work.isWanted { return "has \(work.workload), which is stopped" }
-        return work.home.isEmpty
+        if !work.shouldRun { return "has \(work.workload), which is stopped" }
+        return work.homeHost.isEmpty
             ? "has \(work.workload), which no host runs now"
-            : "has \(work.workload), which waits for \(work.home)"
+            : "has \(work.workload), which waits for \(work.homeHost)"
     }
 
     /// Returns advice that names a host from which these workloads can be changed.
-    private func operators(of works: [PlacedList.Work], _ hosts: [ViewedHost]) -> String {
+    private func operators(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost]) -> String {
         let able: [ViewedHost] = hosts.filter { host in
-            works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }
+            works.allSatisfy { host.hostStatus.details.mayDeploy($0.workload) }
         }
         let key: String = "give this host an operator key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }

@@ -136,7 +136,7 @@ struct ProjectPlanner {
         func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
             workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
         }
-        let works: [PlacedList.Work] = facts.domain?.view.list.works ?? []
+        let works: [PlacedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
         let applied: [WorkloadSpec] = specs(of: workloads)
         var homes = VolumeHomes(standing: works, applied: applied)
         if let domain = facts.domain {

@@ -227,7 +227,7 @@ struct Rollout {
             return false
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
-        return facts[scope]?.placer.lasts(former.workload, in: scope)
+        return facts[scope]?.placer.staysUp(former.workload, in: scope)
             ?? draft.flag(.lasts(former.workload, scope))
     }
 
@@ -368,7 +368,7 @@ struct Rollout {
     ) {
         guard let domain = draft.facts.domain else { return }
         let members: [VolumeGroup.Member] = domain.view.list.works.compactMap { work in
-            guard !work.home.isEmpty,
+            guard !work.homeHost.isEmpty,
                 case .run(let spec, let isStopped, let turn)? = domain.orders[work.workload]?.subject
             else { return nil }
             return VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn)
@@ -376,7 +376,7 @@ struct Rollout {
         func nextHome(of group: VolumeGroup) -> String? {
             guard group.workloads.contains(name.description),
                 group.members.allSatisfy({ movable.contains($0.spec.workload) }),
-                domain.placer.answers(to: name).contains(where: {
+                domain.placer.hostResponses(to: name).contains(where: {
                     $0.host == group.home && $0.verdict == .refuses
                 }),
                 let next = try? HomeChoice(domain.view).choose(

@@ -79,7 +79,8 @@ struct WorkloadSharing {
         let labels: [String: String] = (domain.view.status(of: domain.here)?.labels ?? [:])
             .merging(status.labels) { old, _ in old }
         draft.add(.placeHost(domain.here, duty: status.duty.rawValue, labels: labels, .domain))
-        draft.add(.placeHost(domain.here, duty: HostStatus.Duty.open.rawValue, labels: [:], .host))
+        draft.add(
+            .placeHost(domain.here, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
     }
 
     private func shared(_ subject: PlacementOrder.Subject) throws(PlanRefusal) -> [PlannedOrder] {

@@ -93,7 +93,7 @@ struct LifecyclePlanner {
     }
 
     private func isOnSilentHost(_ name: WorkloadName, in scope: OrderScope) -> Bool {
-        facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.runs(name) } == true
+        facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) } == true
     }
 
     /// Returns the namespace's one-off runs that this command won't stop.
@@ -181,9 +181,9 @@ struct LifecyclePlanner {
     /// profile or file.
     private func refuseUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
         for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
-            for work in scope.view.list.works where work.isWanted && !names.contains(work.workload) {
+            for work in scope.view.list.works where work.shouldRun && !names.contains(work.workload) {
                 guard let title = work.volumes.first(where: volumes.contains),
-                    scope.assignments[work.workload]?.contains(where: { !$0.isOver }) == true
+                    scope.assignments[work.workload]?.contains(where: { !$0.hasFinishedRun }) == true
                 else { continue }
                 throw .invalid(
                     "\(title) is in use by \(work.workload), and nothing was changed",

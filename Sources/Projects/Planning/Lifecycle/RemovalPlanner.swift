@@ -101,7 +101,7 @@ struct RemovalPlanner {
         let status: HostStatus = host.hostStatus
         return !status.volumes.isDisjoint(with: volumes) || !status.details.copies(of: volumes).isEmpty
             || facts.domain?.view.list.works.contains {
-                $0.home == status.host && $0.volumes.contains(where: volumes.contains)
+                $0.homeHost == status.host && $0.volumes.contains(where: volumes.contains)
             } == true
     }
 

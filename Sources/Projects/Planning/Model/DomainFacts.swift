@@ -74,7 +74,7 @@ package struct ScopeFacts {
 
     /// Returns the facts of a host on which the runner has never run.
     package static func empty(on host: String) -> ScopeFacts {
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         list.host = host
         return ScopeFacts(.host, VolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
     }
@@ -87,7 +87,7 @@ package struct ScopeFacts {
     func hasEndedInstance(of spec: WorkloadSpec, includesJobs: Bool = false) -> Bool {
         guard !spec.schedule.isSet, let found = assignments[spec.workload] else { return false }
         let hasFailed: Bool = found.contains {
-            $0.signs.contains(.failed) || $0.signs.contains(.ended) && spec.restart == .never
+            $0.flags.contains(.failed) || $0.flags.contains(.ended) && spec.restart == .never
         }
         guard hasFailed || found.contains(where: { $0.standing == .completed }) else { return false }
         if includesJobs { return true }

@@ -111,7 +111,9 @@ struct RunPlanner {
             )
         }
         let homes: Set<String>? = try dataHosts()
-        let work: PlacedList.Work? = facts.domain?.view.list.works.first { $0.workload == name }
+        let work: PlacedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
+            $0.workload == name
+        }
         let able: [ViewedHost] = known.filter { host in
             homes?.contains(host.hostStatus.host) ?? work.map { mayRun($0, on: host) } ?? false
         }
@@ -122,7 +124,7 @@ struct RunPlanner {
         }
         let status: HostStatus = host.hostStatus
         let subject: String =
-            (work?.home == status.host ? "the data of \(name) is on" : "\(name) has to run on")
+            (work?.homeHost == status.host ? "the data of \(name) is on" : "\(name) has to run on")
             + " \(status.host)"
         guard host.isAlive else { throw refusal("\(subject), which is unreachable", fix: "see mesh ps") }
         guard status.details.instances != nil else {
@@ -145,8 +147,10 @@ struct RunPlanner {
             domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayOperate(name),
             case let volumes = Set(intent.workload.dataVolumes), !volumes.isEmpty
         else { return nil }
-        let homes = Set(domain.view.list.works.filter { !volumes.isDisjoint(with: $0.volumes) }.map(\.home))
-            .subtracting([""])
+        let homes = Set(
+            domain.view.list.works.filter { !volumes.isDisjoint(with: $0.volumes) }.map(\.homeHost)
+        )
+        .subtracting([""])
         guard homes.count <= 1 else {
             throw refusal(
                 "the volumes of \(name) are on \(homes.sorted().joined(separator: " and "))",
@@ -170,11 +174,11 @@ struct RunPlanner {
         return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
 
-    private func runs(_ host: ViewedHost) -> Bool { host.hostStatus.runs(name) }
+    private func runs(_ host: ViewedHost) -> Bool { host.hostStatus.hasActiveInstance(name) }
 
-    private func mayRun(_ work: PlacedList.Work, on host: ViewedHost) -> Bool {
+    private func mayRun(_ work: PlacedWorkloadList.PlacedWorkload, on host: ViewedHost) -> Bool {
         let status: HostStatus = host.hostStatus
-        guard work.home.isEmpty || work.volumes.isEmpty else { return status.host == work.home }
+        guard work.homeHost.isEmpty || work.volumes.isEmpty else { return status.host == work.homeHost }
         return intent.host != nil || runs(host)
             || work.placement.conditions.allSatisfy(status.meets) && status.refusals[name]?.kind != .obstacle
     }

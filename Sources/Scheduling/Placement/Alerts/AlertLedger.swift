@@ -15,7 +15,7 @@ package struct Incident: Hashable, Sendable {
     /// The manager that opened the incident, and that manager's number for it.
     package let origin: String
     package let number: UInt64
-    package let trouble: Trouble
+    package let trouble: AlertCondition
     package let since: WallTime
     package var end: WallTime?
     /// For a lost host that no majority has confirmed, the start time of that host's runner. Otherwise nil.
@@ -23,7 +23,7 @@ package struct Incident: Hashable, Sendable {
     /// The number of messages delivered, by receiver ID: 1 after the opening message, 2 after the closing one.
     var told: [String: UInt64] = [:]
 
-    package init(origin: String, number: UInt64, _ trouble: Trouble, since: WallTime) {
+    package init(origin: String, number: UInt64, _ trouble: AlertCondition, since: WallTime) {
         self.origin = origin
         self.number = number
         self.trouble = trouble
@@ -33,8 +33,8 @@ package struct Incident: Hashable, Sendable {
     package var id: String { "\(origin)-\(number)" }
 
     /// Returns the number of messages about this incident that `receiver` has yet to be sent.
-    package func untold(to receiver: AlertReceiver) -> Int {
-        receiver.wants(trouble) ? max(0, (end == nil ? 1 : 2) - Int(told[receiver.id] ?? 0)) : 0
+    package func pendingMessageCount(to receiver: AlertReceiver) -> Int {
+        receiver.subscribesTo(trouble) ? max(0, (end == nil ? 1 : 2) - Int(told[receiver.id] ?? 0)) : 0
     }
 
     fileprivate mutating func merge(_ other: Incident) {
@@ -54,7 +54,7 @@ package struct AlertLedger: Hashable, Sendable {
         package var living: [String: UInt64] = [:]
         /// The last known start time of each unresponsive host's runner, by host.
         package var silent: [String: UInt64] = [:]
-        package var troubles: [Trouble] = []
+        package var troubles: [AlertCondition] = []
         /// The keys of the problems whose current status is unknown. Their incidents are left unchanged.
         package var unknown: Set<String> = []
 
@@ -64,7 +64,7 @@ package struct AlertLedger: Hashable, Sendable {
         }
     }
 
-    private struct Duty: Hashable, Sendable {
+    private struct DutyHolder: Hashable, Sendable {
         let turn: UInt64
         let host: String
     }
@@ -74,7 +74,7 @@ package struct AlertLedger: Hashable, Sendable {
     /// The highest number of each manager's incidents that this copy has seen.
     private var seen: [String: UInt64] = [:]
     /// The manager responsible for sending to each receiver, by receiver ID. The key `reviewDuty` is for opening and closing incidents.
-    private var duties: [String: Duty] = [:]
+    private var duties: [String: DutyHolder] = [:]
     private static let reviewDuty = ""
 
     package init() {}
@@ -91,13 +91,13 @@ package struct AlertLedger: Hashable, Sendable {
         incidents += other.incidents.filter { !hasSeen($0) && !ids.contains($0.id) }
         seen.merge(other.seen, uniquingKeysWith: max)
         duties.merge(other.duties) { ($0.turn, $0.host) > ($1.turn, $1.host) ? $0 : $1 }
-        joinTwins()
+        mergeDuplicateIncidents()
     }
 
     private func hasSeen(_ incident: Incident) -> Bool { seen[incident.origin] ?? 0 >= incident.number }
 
     /// Merges open incidents for the same problem, which the two sides of a partition may each have opened.
-    private mutating func joinTwins() {
+    private mutating func mergeDuplicateIncidents() {
         var (joined, open): ([Incident], [String: Int]) = ([], [:])
         for incident in incidents.sorted(by: { ($0.since, $0.id) < ($1.since, $1.id) }) {
             if incident.end == nil, let index = open[incident.trouble.key] {
@@ -113,10 +113,10 @@ package struct AlertLedger: Hashable, Sendable {
     // MARK: Incidents
 
     /// Takes over the duties of lost managers if this host is next in line, and opens and closes incidents if that is this host's duty.
-    package mutating func review(_ view: View, for receivers: [AlertReceiver], at now: WallTime) {
+    package mutating func updateIncidents(_ view: View, for receivers: [AlertReceiver], at now: WallTime) {
         let names = [AlertLedger.reviewDuty] + receivers.map(\.id)
         for name in names where view.managers.first == view.host {
-            if !view.managers.contains(duties[name]?.host ?? "") { give(name, to: view.host) }
+            if !view.managers.contains(duties[name]?.host ?? "") { assignDuty(name, to: view.host) }
         }
         guard duties[AlertLedger.reviewDuty]?.host == view.host else { return }
         let keys = view.unknown.union(view.troubles.map(\.key))
@@ -131,13 +131,15 @@ package struct AlertLedger: Hashable, Sendable {
                 incident.told.isEmpty && incident.suspectedRunnerStart != nil
                 && incident.suspectedRunnerStart == view.living[incident.trouble.host]
             return isRefuted || end + Limits.alertRetryInterval < now
-                || receivers.allSatisfy { incident.untold(to: $0) == 0 }
+                || receivers.allSatisfy { incident.pendingMessageCount(to: $0) == 0 }
         }
         var open = Set(incidents.filter { $0.end == nil }.map(\.trouble.key))
-        for trouble in view.troubles where open.insert(trouble.key).inserted { begin(trouble, view, at: now) }
+        for trouble in view.troubles where open.insert(trouble.key).inserted {
+            openIncident(trouble, view, at: now)
+        }
     }
 
-    private mutating func begin(_ trouble: Trouble, _ view: View, at now: WallTime) {
+    private mutating func openIncident(_ trouble: AlertCondition, _ view: View, at now: WallTime) {
         if incidents.count >= Limits.incidentsMaximum {
             guard let oldest = incidents.firstIndex(where: { $0.end != nil }) else { return }
             incidents.remove(at: oldest)
@@ -154,35 +156,35 @@ package struct AlertLedger: Hashable, Sendable {
     // MARK: Messages
 
     /// Returns the next message for this host to send to `receiver`, or nil if there is none or another host is responsible.
-    package func next(for receiver: AlertReceiver, _ view: View) -> AlertMessage? {
+    package func nextMessage(for receiver: AlertReceiver, _ view: View) -> AlertMessage? {
         guard duties[receiver.id]?.host == view.host else { return nil }
         let incident = incidents.first { incident in
             let isInDoubt =
                 incident.suspectedRunnerStart != nil && incident.end == nil
                 && view.living[incident.trouble.host] != nil
-            return incident.untold(to: receiver) > 0 && !isInDoubt
+            return incident.pendingMessageCount(to: receiver) > 0 && !isInDoubt
         }
         return incident.map {
             AlertMessage($0, isEnd: $0.told[receiver.id] != nil, to: receiver, from: view.host)
         }
     }
 
-    package mutating func delivered(_ message: AlertMessage) {
+    package mutating func recordDelivery(_ message: AlertMessage) {
         guard let index = incidents.firstIndex(where: { $0.id == message.incident.id }) else { return }
         incidents[index].told.merge([message.receiver.id: message.isEnd ? 2 : 1], uniquingKeysWith: max)
     }
 
     /// After a failed delivery, passes the responsibility for that receiver to the next live manager.
-    package mutating func failed(_ message: AlertMessage, _ view: View) {
+    package mutating func recordFailedDelivery(_ message: AlertMessage, _ view: View) {
         guard duties[message.receiver.id]?.host == view.host,
             let next = view.managers.first(where: { $0 > view.host }) ?? view.managers.first,
             next != view.host
         else { return }
-        give(message.receiver.id, to: next)
+        assignDuty(message.receiver.id, to: next)
     }
 
-    private mutating func give(_ name: String, to host: String) {
-        duties[name] = Duty(turn: (duties[name]?.turn ?? 0) + 1, host: host)
+    private mutating func assignDuty(_ name: String, to host: String) {
+        duties[name] = DutyHolder(turn: (duties[name]?.turn ?? 0) + 1, host: host)
     }
 
     // MARK: Encoding
@@ -202,7 +204,7 @@ package struct AlertLedger: Hashable, Sendable {
             guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
-            return Duty(turn: turn, host: host)
+            return DutyHolder(turn: turn, host: host)
         }
     }
 }
@@ -218,7 +220,7 @@ extension Incident {
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 7), let origin = fields[0]?.asText,
             let number = fields[1]?.asCounter,
-            let trouble = fields[2].flatMap(Trouble.init), let since = WallTime(fields[3])
+            let trouble = fields[2].flatMap(AlertCondition.init), let since = WallTime(fields[3])
         else { return nil }
         self.init(origin: origin, number: number, trouble, since: since)
         end = WallTime(fields[4])

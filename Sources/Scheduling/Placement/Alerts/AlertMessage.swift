@@ -60,7 +60,7 @@ package enum DeliveryFailure: Int32, Error, Sendable {
     /// often, because that costs it nothing. Rejections back off, because they persist, and servers ban hosts that repeat them.
     ///
     /// - Parameter failures: the number of consecutive failures, including this one.
-    package static func read(exitCode: Int32, failures: UInt64) -> (
+    package static func decode(exitCode: Int32, failures: UInt64) -> (
         failure: DeliveryFailure, pause: MonotonicTime.Duration
     ) {
         let isTold: Bool = (waitingCode...waitingCode + doublingsMaximum).contains(exitCode)

@@ -40,7 +40,7 @@ package struct AlertReceiver: Hashable, Sendable {
         form == .mail ? "mail to \(recipients.joined(separator: ", "))" : "\(form.rawValue) at \(server)"
     }
 
-    package func wants(_ trouble: Trouble) -> Bool {
+    package func subscribesTo(_ trouble: AlertCondition) -> Bool {
         guard kinds.isEmpty || kinds.contains(trouble.kind.rawValue) else { return false }
         guard !names.isEmpty, let workload = trouble.workload else { return true }
         return names.contains { AlertReceiver.filter($0, matches: workload) }
@@ -97,7 +97,7 @@ package struct AlertSettings: Hashable, Sendable {
     }
 }
 
-extension Trouble {
+extension AlertCondition {
     /// The workload that this problem concerns, or nil if it concerns a host or a certificate.
     package var workload: WorkloadName? {
         let parts = name.split(separator: "/").map(String.init)

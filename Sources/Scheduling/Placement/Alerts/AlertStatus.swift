@@ -14,7 +14,7 @@ package struct AlertStatus: Hashable, Sendable {
     /// The live managers that lack the current alert settings.
     package var behind: [String] = []
     /// The current problems of all hosts, as far as this host knows.
-    package var troubles: [Trouble] = []
+    package var troubles: [AlertCondition] = []
     /// The reason why this host's last delivery to a receiver failed, by receiver ID.
     package var failures: [String: String] = [:]
 
@@ -36,13 +36,13 @@ package struct AlertStatus: Hashable, Sendable {
         settingsTime = time
         senders = fields.parsableElements(3, as: \.asText)
         behind = fields.parsableElements(4, as: \.asText)
-        troubles = fields.parsableElements(5, as: Trouble.init)
+        troubles = fields.parsableElements(5, as: AlertCondition.init)
         failures = fields.parsableMembers(6, as: \.asText)
     }
 }
 
 extension MeshPaths {
     /// The file in which the agent that serves the sites reports problems with their certificates to the runner, as a list of
-    /// `Trouble`.
+    /// `AlertCondition`.
     package var siteTroublesFile: String { alertsDirectory + "/sites" }
 }

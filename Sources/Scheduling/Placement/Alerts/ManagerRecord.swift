@@ -38,13 +38,14 @@ package struct ManagerRecord: Hashable, Sendable {
             .text(host), .unsigned(revision), .bytes(manager.seal.publicKey.bytes),
             .bytes(Sealer(seed: seed).seal(content, for: readers)),
         ])
-        return manager.certificate.record(body.encoded(), context: .managerRecord, signedBy: manager.key)
+        return manager.certificate.signedRecord(
+            body.encoded(), context: .managerRecord, signedBy: manager.key)
     }
 
     /// Decodes and verifies a record. Returns nil unless a manager has signed it.
     package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
-        guard let (body, certificate) = trust.record(bytes, context: .managerRecord, at: now),
-            certificate.manages,
+        guard let (body, certificate) = trust.verifiedRecord(bytes, context: .managerRecord, at: now),
+            certificate.isManagerCertificate,
             let fields = try? CBORFields(array: CBOR(canonical: body)), let host = fields[0]?.asText,
             let revision = fields[1]?.asCounter, let key = try? X25519PublicKey(fields.bytes(2)),
             let sealed = fields[3]?.asBytes
@@ -64,8 +65,8 @@ package struct ManagerKey: Sendable {
     package let seal: SealKey
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate, _ trust: OrderTrust, at now: WallTime) {
-        guard certificate.signingKey == key.publicKey, certificate.manages,
-            trust.stands(by: certificate, at: now)
+        guard certificate.signingKey == key.publicKey, certificate.isManagerCertificate,
+            trust.isTrusted(by: certificate, at: now)
         else { return nil }
         self.key = key
         self.certificate = certificate
@@ -74,5 +75,7 @@ package struct ManagerKey: Sendable {
 }
 
 extension Certificate {
-    fileprivate var manages: Bool { contents.kind == .placement && contents.names.contains(.everything) }
+    fileprivate var isManagerCertificate: Bool {
+        contents.kind == .placement && contents.names.contains(.everything)
+    }
 }

@@ -32,13 +32,13 @@ package struct HistoryEntry: Hashable, Sendable {
         first = time
         self.kind = kind.rawValue
         self.name = name
-        self.text = text.cut(to: Limits.historyTextBytesMaximum)
-        self.output = output.cut(to: Limits.historyTextBytesMaximum)
-        self.details = details.mapValues { $0.cut(to: 128) }
+        self.text = text.truncated(to: Limits.historyTextBytesMaximum)
+        self.output = output.truncated(to: Limits.historyTextBytesMaximum)
+        self.details = details.mapValues { $0.truncated(to: 128) }
     }
 
     /// The entry's text followed by its output, for display.
-    package var wording: String { output.isEmpty ? text : "\(text): \(output)" }
+    package var displayText: String { output.isEmpty ? text : "\(text): \(output)" }
 
     package struct Identity: Hashable, Sendable {
         let first: WallTime
@@ -92,7 +92,7 @@ extension WallTime {
 
 extension String {
     /// Truncates the text with an ellipsis if it has more than `limit` bytes.
-    func cut(to limit: Int) -> String {
+    func truncated(to limit: Int) -> String {
         guard utf8.count > limit else { return self }
         var scalars = String.UnicodeScalarView(unicodeScalars.prefix(limit))
         while String(scalars).utf8.count > limit - 3 { scalars.removeLast() }

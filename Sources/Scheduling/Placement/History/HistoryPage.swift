@@ -24,7 +24,7 @@ package struct HistoryPage: Hashable, Sendable {
 
     /// Parses a store key into a host and page number, or returns nil. The key is validated because any host can write keys, and
     /// they become file names.
-    package static func place(of key: String) -> (host: String, number: Int)? {
+    package static func hostAndPageNumber(of key: String) -> (host: String, number: Int)? {
         let parts = key.dropFirst(keyPrefix.count).split(separator: "/", omittingEmptySubsequences: false)
         guard key.hasPrefix(keyPrefix), parts.count == 2, WorkloadName.isDNSLabel(String(parts[0])),
             let number = Int(parts[1]), (0..<Limits.historyPagesMaximum).contains(number)
@@ -45,7 +45,7 @@ package struct HistoryPage: Hashable, Sendable {
     }
 
     /// Returns the page as it is published to other hosts, with its outputs encrypted for `readers`.
-    package func shared(by writer: UInt64, for readers: [X25519PublicKey], seed: [UInt8]) -> HistoryPage {
+    package func published(by writer: UInt64, for readers: [X25519PublicKey], seed: [UInt8]) -> HistoryPage {
         var page = HistoryPage(withoutOutputs)
         (page.writer, page.readers) = (writer, HistoryPage.hash(of: readers))
         if page.entries != entries {
@@ -56,7 +56,7 @@ package struct HistoryPage: Hashable, Sendable {
     }
 
     /// Decrypts the outputs back into the entries, if the page is encrypted for `reader`.
-    package mutating func open(by reader: SealKey?) {
+    package mutating func decryptOutputs(by reader: SealKey?) {
         guard isSealed, let bytes = reader?.open(sealed),
             let outputs = try? CBOR(canonical: bytes).asArray ?? [], outputs.count >= entries.count
         else { return }

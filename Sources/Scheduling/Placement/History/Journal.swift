@@ -35,7 +35,7 @@ package struct Journal: Sendable {
             entry.first = entry.time
         }
         lastTime = entry.time
-        if let (number, earlier) = repeated(by: entry) {
+        if let (number, earlier) = entryRepeated(by: entry) {
             (entry.first, entry.count) = (earlier.first, earlier.count + entry.count)
             remove(earlier, from: number)
             current = number
@@ -50,7 +50,7 @@ package struct Journal: Sendable {
     }
 
     /// Adds entries from an earlier installation of this host, as far as there is room.
-    package mutating func absorb(_ entries: [HistoryEntry], of number: Int) {
+    package mutating func importEntries(_ entries: [HistoryEntry], of number: Int) {
         let known = Set(pages.values.joined().map(\.identity))
         let before = current
         for entry in entries where !known.contains(entry.identity) {
@@ -69,7 +69,7 @@ package struct Journal: Sendable {
 
     /// Returns the page and entry in which to count a repeated event: the last of three like it, with short gaps and no config
     /// change in between.
-    private func repeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
+    private func entryRepeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []
         for (number, entries) in pages {

@@ -30,14 +30,14 @@ package struct SpecDifference: Hashable, Sendable {
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
         // Skip this for a service deployed by an earlier release, which gets its input at its next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
-        if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
+        if old.userEnvironment != spec.userEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
         if spec.images.differs(from: old.images) { fixed.append("its image") }
         if old.preparation != spec.preparation { fixed.append("its pre-start steps") }
-        if spec.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
+        if spec.hasDifferentFiles(than: old) || old.filesHashVariable == nil && hasStaleFiles {
             fixed.append("its files")
         }
-        if spec.hasOtherDirectories(than: old) { fixed.append("its project files") }
+        if spec.hasDifferentDirectories(than: old) { fixed.append("its project files") }
         if old.runsAsProcessOne != spec.runsAsProcessOne, before.images.isEmpty == after.images.isEmpty {
             fixed.append("init")
         }
@@ -63,14 +63,14 @@ extension WorkloadSpec {
     /// The environment variable that holds a hash of the workload's secrets and configs. Programs that run from images don't see it.
     package static let filesMarkName = "MESH_FILES_APPLIED"
 
-    fileprivate var filesMark: String? {
+    fileprivate var filesHashVariable: String? {
         environment.first { $0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
     }
 
     fileprivate var openInput: String? { environment.first { $0.hasPrefix(OpenInput.variableName + "=") } }
 
     /// The environment variables that the workload's source file sets, without those that mesh adds.
-    fileprivate var writtenEnvironment: [String] {
+    fileprivate var userEnvironment: [String] {
         environmentWithoutDigests.filter {
             !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
                 && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
@@ -88,17 +88,17 @@ extension WorkloadSpec {
 
     /// Returns whether the contents of a shipped project directory have changed. A directory that is shipped for the first time
     /// doesn't count.
-    fileprivate func hasOtherDirectories(than former: WorkloadSpec) -> Bool {
+    fileprivate func hasDifferentDirectories(than former: WorkloadSpec) -> Bool {
         mounts.contains { mount in
             guard let files = mount.files, let before = former.mount(like: mount)?.files else { return false }
             return files.digest != before.digest
         }
     }
 
-    fileprivate func hasOtherFiles(than former: WorkloadSpec) -> Bool {
-        if let mark = former.filesMark, mark != filesMark { return true }
+    fileprivate func hasDifferentFiles(than former: WorkloadSpec) -> Bool {
+        if let mark = former.filesHashVariable, mark != filesHashVariable { return true }
         // For a single host, earlier releases stored no files in a spec, so there is nothing to compare.
-        if former.filesMark == nil, filesMark != nil, former.files.isEmpty { return false }
+        if former.filesHashVariable == nil, filesHashVariable != nil, former.files.isEmpty { return false }
         return Set(former.files) != Set(files)
     }
 }

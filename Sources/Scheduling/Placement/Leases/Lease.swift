@@ -19,7 +19,7 @@
 import Primitives
 
 package struct Lease: Sendable {
-    package struct Facts: Sendable {
+    package struct HostConditions: Sendable {
         /// The lease term (epoch and holder) according to this host's deployment order.
         package var term: LeaseTerm
         /// Whether a program that depends on the lease is running on this host.
@@ -69,7 +69,9 @@ package struct Lease: Sendable {
     }
 
     /// The time at which `advance` must be called next.
-    package var next: MonotonicTime { isHome ? requestsAt : steppedAt + Limits.leaseRenewalInterval }
+    package var nextDeadline: MonotonicTime {
+        isDesignatedHolder ? requestsAt : steppedAt + Limits.leaseRenewalInterval
+    }
 
     package var status: LeaseStatus {
         var status = LeaseStatus(record)
@@ -78,14 +80,14 @@ package struct Lease: Sendable {
         return status
     }
 
-    private var isHome: Bool { term.holder == host && record.admits(term) }
+    private var isDesignatedHolder: Bool { term.holder == host && record.admits(term) }
 
     /// Runs the lease's timers, and returns the messages to send to all other hosts.
-    package mutating func advance(_ facts: Facts, at now: MonotonicTime) -> [LeaseMessage] {
-        follow(facts, at: now)
+    package mutating func advance(_ facts: HostConditions, at now: MonotonicTime) -> [LeaseMessage] {
+        updateTerm(facts, at: now)
         var requests: [LeaseMessage] = []
         // Loop, because a host that is a majority by itself completes several rounds in one call.
-        while isHome, requestsAt <= now {
+        while isDesignatedHolder, requestsAt <= now {
             let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
                 kind: deadline != nil || isNew ? .request : .lateRequest, sender: host, origin: record.origin,
@@ -94,13 +96,13 @@ package struct Lease: Sendable {
             let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalInterval
             requestsAt = now + Limits.leaseRenewalInterval / (isUrgent ? 20 : deadline == nil ? 2 : 1)
             requests = [request]
-            if vote(on: request, facts, at: now) { count(host, grantOf: now, facts, at: now) }
+            if vote(on: request, facts, at: now) { recordGrant(host, grantOf: now, facts, at: now) }
         }
         return requests
     }
 
     /// Handles a lease message, and returns the messages to send to all other hosts.
-    package mutating func receive(_ message: LeaseMessage, _ facts: Facts, at now: MonotonicTime)
+    package mutating func receive(_ message: LeaseMessage, _ facts: HostConditions, at now: MonotonicTime)
         -> [LeaseMessage]
     {
         guard message.origin == record.origin, message.sender != host else { return [] }
@@ -108,7 +110,7 @@ package struct Lease: Sendable {
             record.voters = message.voters
             grants = [:]
         }
-        follow(facts, at: now)
+        updateTerm(facts, at: now)
         switch message.kind {
         case .request, .lateRequest:
             // The previous holder answers even if it isn't a voter, so that the voters needn't wait for its lease to expire.
@@ -124,16 +126,17 @@ package struct Lease: Sendable {
             {
                 grantedAt = nil
             }
-            guard isHome, message.term == term, message.voters == record.voters, message.run == run,
+            guard isDesignatedHolder, message.term == term, message.voters == record.voters,
+                message.run == run,
                 message.time <= now
             else { return [] }
-            count(message.sender, grantOf: message.time, facts, at: now)
+            recordGrant(message.sender, grantOf: message.time, facts, at: now)
             return advance(facts, at: now)
         case .refusal: return []
         }
     }
 
-    private mutating func follow(_ facts: Facts, at now: MonotonicTime) {
+    private mutating func updateTerm(_ facts: HostConditions, at now: MonotonicTime) {
         // Restart the silence timer if this host was suspended or can't reach a majority, because it can't tell whether the
         // holder is working.
         let isDeaf = !record.voters.hasQuorum(facts.living.union([host]), without: facts.off)
@@ -146,12 +149,14 @@ package struct Lease: Sendable {
             quietSince = now
             requestsAt = now
         }
-        if !isHome || deadline.map({ $0 <= now }) == true { deadline = nil }
+        if !isDesignatedHolder || deadline.map({ $0 <= now }) == true { deadline = nil }
     }
 
     // MARK: Voting
 
-    private mutating func vote(on request: LeaseMessage, _ facts: Facts, at now: MonotonicTime) -> Bool {
+    private mutating func vote(on request: LeaseMessage, _ facts: HostConditions, at now: MonotonicTime)
+        -> Bool
+    {
         guard request.term == term, request.sender == term.holder else { return false }
         if request.kind == .request { quietSince = now }
         guard record.admits(term), !record.voters.isNewer(than: request.voters),
@@ -169,25 +174,25 @@ package struct Lease: Sendable {
 
     // MARK: Holding the lease
 
-    private mutating func count(
-        _ voter: String, grantOf time: MonotonicTime, _ facts: Facts, at now: MonotonicTime
+    private mutating func recordGrant(
+        _ voter: String, grantOf time: MonotonicTime, _ facts: HostConditions, at now: MonotonicTime
     ) {
         grants[voter] = max(time, grants[voter] ?? time)
-        let voters = record.voters.counted(without: facts.off, holder: host)
+        let voters = record.voters.effectiveVoters(without: facts.off, holder: host)
         let times = voters.compactMap { grants[$0] }.sorted(by: >)
         let quorum: Int = record.voters.quorum(without: facts.off)
         guard times.count >= quorum else { return }
-        guard record.voters.term == term else { return change(to: record.voters.hosts, at: now) }
+        guard record.voters.term == term else { return changeVoters(to: record.voters.hosts, at: now) }
         let confirmedAt: MonotonicTime = times[quorum - 1]
         let end = confirmedAt + Limits.leaseDuration
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
         let granting: Set<String> = Set(grants.filter { $0.value >= confirmedAt }.keys)
         let next = voters == record.voters.hosts ? nextVoters(facts, granting: granting) : voters
-        if facts.mayChangeVoters, next != record.voters.hosts { change(to: next, at: now) }
+        if facts.mayChangeVoters, next != record.voters.hosts { changeVoters(to: next, at: now) }
     }
 
-    private mutating func change(to hosts: [String], at now: MonotonicTime) {
+    private mutating func changeVoters(to hosts: [String], at now: MonotonicTime) {
         record.voters = LeaseVoters(hosts: hosts, term: term, version: record.voters.version + 1)
         grants = [:]
         requestsAt = now
@@ -198,7 +203,7 @@ package struct Lease: Sendable {
     /// on a witness.
     ///
     /// - Parameter granting: the voters that have granted the last confirmed request.
-    private func nextVoters(_ facts: Facts, granting: Set<String>) -> [String] {
+    private func nextVoters(_ facts: HostConditions, granting: Set<String>) -> [String] {
         let present = record.voters.hosts
         let others = present.filter { $0 != host }
         let living: [String] =
@@ -233,7 +238,7 @@ package struct Lease: Sendable {
 
 extension LeaseVoters {
     /// Returns the voters that aren't declared powered off. If all of them are, the holder votes alone.
-    package func counted(without off: Set<String>, holder: String) -> [String] {
+    package func effectiveVoters(without off: Set<String>, holder: String) -> [String] {
         let left = hosts.filter { !off.contains($0) }
         return left.isEmpty ? [holder] : left
     }

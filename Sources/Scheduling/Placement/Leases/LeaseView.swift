@@ -36,7 +36,7 @@ package struct LeaseView: Sendable {
         answering = voters.hosts.filter { statuses[$0] != nil }
         isHeld = statuses[term.holder]?.isHeld == true
         epoch = records.map { max($0.promise.epoch, $0.voters.term.epoch) }.max() ?? 0
-        let counted = voters.counted(without: off, holder: term.holder)
+        let counted = voters.effectiveVoters(without: off, holder: term.holder)
         if !isHeld, counted.count(where: { statuses[$0] != nil }) < voters.quorum(without: off) {
             verdict = .noMajority
         } else if !records.allSatisfy({ $0.admits(term) }) {

@@ -20,13 +20,13 @@ package struct RunLedger: Sendable {
 
     /// Sets the run that a workload's order requests, and drops the records of other runs. `run` is nil if the workload was
     /// removed or isn't a job.
-    package mutating func follow(_ run: UInt64?, of name: WorkloadName) {
+    package mutating func setCurrentRun(_ run: UInt64?, of name: WorkloadName) {
         guard runs[name] != run || run == nil else { return }
         runs[name] = run
         records = records.filter { $0.key.workload != name || $0.value.run == run }
     }
 
-    package mutating func hear(_ status: HostStatus) {
+    package mutating func mergeRecords(_ status: HostStatus) {
         for (slot, record) in status.details.runs where record.run == runs[slot.workload] {
             if self[slot].map(record.supersedes) ?? true { records[slot] = record }
         }
@@ -40,7 +40,7 @@ package struct RunLedger: Sendable {
     /// Records the state of an instance on this host.
     ///
     /// - Parameter time: the run's time, or nil to keep the time of the existing record, if there is one.
-    package mutating func note(
+    package mutating func recordState(
         _ state: RunRecord.State, failures: UInt32 = 0, time: WallTime? = nil, of slot: Slot, on host: String,
         at now: WallTime
     ) {
@@ -49,8 +49,8 @@ package struct RunLedger: Sendable {
         let time: WallTime = time ?? known?.time ?? now
         if let known {
             let isSame: Bool =
-                known.state == state && known.time == time && (state.isOver || known.failures == failures)
-            if isSame || known.state.isOver && !state.isOver { return }
+                known.state == state && known.time == time && (state.isFinished || known.failures == failures)
+            if isSame || known.state.isFinished && !state.isFinished { return }
         }
         records[slot] = RunRecord(
             run: run, number: (known?.number ?? 0) + 1, host: host, state: state, failures: failures,

@@ -14,7 +14,7 @@ package struct RunRecord: Hashable, Sendable {
         /// The run was stopped at the job's deadline.
         case expired
 
-        package var isOver: Bool { self != .open && self != .begun }
+        package var isFinished: Bool { self != .open && self != .begun }
     }
 
     /// The ID of the run; see `WorkloadSpec.runID`.
@@ -31,7 +31,7 @@ package struct RunRecord: Hashable, Sendable {
     /// Returns whether this record replaces `other`. A finished state is final, so it wins over the record of a host that doesn't
     /// know of it yet.
     func supersedes(_ other: RunRecord) -> Bool {
-        (state.isOver ? 1 : 0, number, host) > (other.state.isOver ? 1 : 0, other.number, other.host)
+        (state.isFinished ? 1 : 0, number, host) > (other.state.isFinished ? 1 : 0, other.number, other.host)
     }
 }
 

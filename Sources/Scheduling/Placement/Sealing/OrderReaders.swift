@@ -23,7 +23,7 @@ package struct ReaderKey: Sendable {
         guard certificate.signingKey == key.publicKey else { return nil }
         self.certificate = certificate
         seal = SealKey(of: key)
-        record = certificate.record(seal.publicKey.bytes, context: .orderReader, signedBy: key)
+        record = certificate.signedRecord(seal.publicKey.bytes, context: .orderReader, signedBy: key)
         signer = certificate.kind == .placement ? key : nil
     }
 }
@@ -46,7 +46,7 @@ package struct OrderReaders: Sendable {
     static func key(of certificate: Certificate) -> String { keyPrefix + certificate.signingKey.keyID.hex }
 
     /// Processes a reader record from the store. A verified record is replaced only by a verified one whose certificate is no older.
-    mutating func hear(_ bytes: [UInt8], under key: String, _ trust: OrderTrust, at now: WallTime) {
+    mutating func receiveRecord(_ bytes: [UInt8], under key: String, _ trust: OrderTrust, at now: WallTime) {
         guard heard[key] != bytes, bytes.count <= 2 * Limits.certificateBytesMaximum else { return }
         let reader = OrderReaders.verified(bytes, under: key, trust, at: now)
         if let known = readers[key] {
@@ -59,13 +59,13 @@ package struct OrderReaders: Sendable {
     }
 
     /// Verifies all records again after a change of revocations or roots, or when a certificate has expired.
-    mutating func review(_ trust: OrderTrust, isNew: Bool, at now: WallTime) {
+    mutating func reverifyRecords(_ trust: OrderTrust, isNew: Bool, at now: WallTime) {
         guard isNew || readers.values.contains(where: { $0.certificate.notAfter <= now }) else { return }
         for (key, bytes) in heard { readers[key] = OrderReaders.verified(bytes, under: key, trust, at: now) }
     }
 
     /// Returns the readers that may read the orders of workload `name`. If `name` is nil, returns only those that may read everything.
-    func of(_ name: WorkloadName?) -> [Reader] {
+    func authorizedReaders(_ name: WorkloadName?) -> [Reader] {
         readers.values.filter { reader in
             name.map(reader.certificate.covers) ?? reader.certificate.contents.names.contains(.everything)
         }
@@ -74,7 +74,7 @@ package struct OrderReaders: Sendable {
     private static func verified(_ bytes: [UInt8], under key: String, _ trust: OrderTrust, at now: WallTime)
         -> Reader?
     {
-        guard let (body, certificate) = trust.record(bytes, context: .orderReader, at: now),
+        guard let (body, certificate) = trust.verifiedRecord(bytes, context: .orderReader, at: now),
             certificate.kind == .issuer || certificate.kind == .placement,
             key == OrderReaders.key(of: certificate), let sealKey = X25519PublicKey(body)
         else { return nil }
@@ -86,24 +86,25 @@ extension Certificate {
     func covers(_ name: WorkloadName) -> Bool { contents.names.contains { $0.matches(name) } }
 
     /// Returns a record for the domain's store: `body` signed by `key`, with this certificate attached.
-    func record(_ body: [UInt8], context: SignedBytes.Context, signedBy key: SigningKeyPair) -> [UInt8] {
+    func signedRecord(_ body: [UInt8], context: SignedBytes.Context, signedBy key: SigningKeyPair) -> [UInt8]
+    {
         let signed = SignedBytes(body: body, context: context, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(encoded)]).encoded()
     }
 }
 
 extension OrderTrust {
-    func stands(by certificate: Certificate, at now: WallTime) -> Bool {
+    func isTrusted(by certificate: Certificate, at now: WallTime) -> Bool {
         certificate.trustDomain == bundle.trustDomain && now < certificate.notAfter
             && !certificate.revocableKeyIDs.contains(where: revoked.contains)
             && bundle.root(of: certificate) != nil
     }
 
     /// Returns a signed record's body and certificate, or nil unless it is signed by a key that the domain trusts.
-    func record(_ bytes: [UInt8], context: SignedBytes.Context, at now: WallTime)
+    func verifiedRecord(_ bytes: [UInt8], context: SignedBytes.Context, at now: WallTime)
         -> (body: [UInt8], certificate: Certificate)?
     {
-        guard let certificate = PlacementOrder.certificate(of: bytes), stands(by: certificate, at: now),
+        guard let certificate = PlacementOrder.certificate(of: bytes), isTrusted(by: certificate, at: now),
             let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0),
             let signed = try? SignedBytes(canonical: first),
             signed.isValid(context: context, signedBy: certificate.signingKey)

@@ -16,9 +16,9 @@ extension OrderSealing {
     package func seal(status: HostStatus, owner: (String) -> WorkloadName?) -> [UInt8] {
         var (status, number) = (status, UInt64(0))
         var texts: [WorkloadName?: [CBOR]] = [:]
-        status.changePrivateTexts(owner) { name, text in
+        status.transformPrivateTexts(owner) { name, text in
             number += 1
-            guard !text.isEmpty, name.map(earlier.needPlainText) != true else { return }
+            guard !text.isEmpty, name.map(earlier.requirePlainTextOrders) != true else { return }
             texts[name, default: []].append(.array([.unsigned(number), .text(text)]))
             text = OrderSealing.placeholder
         }
@@ -35,7 +35,7 @@ extension OrderSealing {
         guard var status = try? HostStatus(canonical: bytes) else { return nil }
         var (texts, number): ([UInt64: String]?, UInt64) = (nil, 0)
         let noOwner: (String) -> WorkloadName? = { _ in nil }
-        status.changePrivateTexts(noOwner) { _, text in
+        status.transformPrivateTexts(noOwner) { _, text in
             number += 1
             guard text == OrderSealing.placeholder else { return }
             texts = texts ?? sealedTexts(in: bytes)
@@ -60,7 +60,7 @@ extension OrderSealing {
 
 extension HostStatus {
     /// Visits the private texts in the same order on every host.
-    fileprivate mutating func changePrivateTexts(
+    fileprivate mutating func transformPrivateTexts(
         _ owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void
     ) {
         for (name, var refusal) in refusals.sorted(by: { $0.key < $1.key }) where refusal.kind != .obstacle {

@@ -19,7 +19,7 @@ import Workloads
 
 package struct OrderSealing {
     /// Metadata about the store's latest value for a key, without the value's content.
-    private struct Stored {
+    private struct StoredOrderInfo {
         /// The issue time of the stored order or, if it can't be decrypted, of its redacted outline.
         var issuedAt: WallTime?
         /// The hashes of the keys to which the order is encrypted, or nil if it is in plain text.
@@ -29,8 +29,8 @@ package struct OrderSealing {
         var outline: (version: UInt64, parts: [CBOR])?
     }
 
-    package var earlier = EarlierHosts() { didSet { if earlier != oldValue { isOutdated = true } } }
-    /// The time at which `repairs` must be called again even if nothing has changed.
+    package var earlier = PlainTextOrderHosts() { didSet { if earlier != oldValue { isOutdated = true } } }
+    /// The time at which `keysDueForRepair` must be called again even if nothing has changed.
     package private(set) var next: MonotonicTime?
 
     private let sealer: Sealer
@@ -39,7 +39,7 @@ package struct OrderSealing {
     private var signers: [ReaderKey] = []
     private var readers = OrderReaders()
     private var trust: OrderTrust?
-    private var stored: [String: Stored] = [:]
+    private var stored: [String: StoredOrderInfo] = [:]
     private var records: [String: [UInt8]] = [:]
     /// For each key, when it is this host's turn to rewrite it, and the earliest time at which it may rewrite it again.
     private var turns: [String: MonotonicTime] = [:]
@@ -59,7 +59,7 @@ package struct OrderSealing {
     }
 
     /// Discards the cached view of the store, because the whole store is about to be read again.
-    package mutating func enterStore() {
+    package mutating func resetStoreView() {
         stored = [:]
         records = [:]
         turns = [:]
@@ -73,20 +73,22 @@ package struct OrderSealing {
     package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
 
     /// Sets this host's decryption keys, with the issuer's first, and the current trust bundle and revocations.
-    package mutating func use(_ keys: [ReaderKey], _ trust: OrderTrust, at now: WallTime) {
+    package mutating func updateKeysAndTrust(_ keys: [ReaderKey], _ trust: OrderTrust, at now: WallTime) {
         let isNew = trust != self.trust
         let before = readers.readers
-        readers.review(trust, isNew: isNew, at: now)
+        readers.reverifyRecords(trust, isNew: isNew, at: now)
         if isNew || keys.map(\.certificate) != own.map(\.certificate) {
             own = keys
             self.trust = trust
             isOutdated = true
-            signers = keys.filter { $0.signer != nil && trust.stands(by: $0.certificate, at: now) }
-            for key in published {
-                readers.hear(key.record, under: OrderReaders.key(of: key.certificate), trust, at: now)
+            signers = keys.filter { $0.signer != nil && trust.isTrusted(by: $0.certificate, at: now) }
+            for key in publishedKeys {
+                readers.receiveRecord(
+                    key.record, under: OrderReaders.key(of: key.certificate), trust, at: now)
             }
             for (key, entry) in stored {
-                guard let outline = entry.outline, trust.hasEnded(keyOf: CBOR.array(outline.parts).encoded())
+                guard let outline = entry.outline,
+                    trust.hasRevoked(keyOf: CBOR.array(outline.parts).encoded())
                 else { continue }
                 stored[key]?.outline = nil
             }
@@ -95,19 +97,19 @@ package struct OrderSealing {
     }
 
     /// The keys that this host publishes. A host whose issuer covers all workloads needs no second record.
-    private var published: [ReaderKey] {
+    private var publishedKeys: [ReaderKey] {
         own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
     }
 
-    package mutating func hear(record bytes: [UInt8], under key: String, at now: WallTime) {
+    package mutating func receive(record bytes: [UInt8], under key: String, at now: WallTime) {
         if own.contains(where: { OrderReaders.key(of: $0.certificate) == key }) { records[key] = bytes }
-        if let trust { readers.hear(bytes, under: key, trust, at: now) }
+        if let trust { readers.receiveRecord(bytes, under: key, trust, at: now) }
         isOutdated = true
     }
 
     /// Returns this host's reader records that the store lacks, and marks them as written.
-    package mutating func takeRecords() -> [(key: String, value: [UInt8])] {
-        published.compactMap { own in
+    package mutating func takeUnpublishedRecords() -> [(key: String, value: [UInt8])] {
+        publishedKeys.compactMap { own in
             let key = OrderReaders.key(of: own.certificate)
             return records.updateValue(own.record, forKey: key) == own.record ? nil : (key, own.record)
         }
@@ -115,7 +117,7 @@ package struct OrderSealing {
 
     /// Encrypts content to the keys that may read a workload's orders.
     func seal(_ content: [UInt8], about name: WorkloadName?) -> [UInt8] {
-        sealer.seal(content, for: readers.of(name).map(\.key))
+        sealer.seal(content, for: readers.authorizedReaders(name).map(\.key))
     }
 
     func open(_ seal: [UInt8]) -> [UInt8]? { own.lazy.compactMap { $0.seal.open(seal) }.first }
@@ -127,18 +129,18 @@ package struct OrderSealing {
     ///
     /// - Returns: nil if the value is neither encrypted for this host nor has a redacted outline.
     package mutating func open(_ value: [UInt8], under key: String) -> [UInt8]? {
-        doubt(key)
+        markForRepairCheck(key)
         guard let fields = try? CBORFields(array: CBOR(canonical: value)), let seal = fields[2]?.asBytes
         else {
             stored[key] = PlacementOrder(accepted: value).flatMap { order in
-                order.spec?.isOutline == false ? Stored(issuedAt: order.issuedAt) : nil
+                order.spec?.isOutline == false ? StoredOrderInfo(issuedAt: order.issuedAt) : nil
             }
             return value
         }
         let bytes = open(seal)
         let order = bytes.flatMap { PlacementOrder(accepted: $0) }
-        let outline = try? trust?.read(value)
-        var entry = Stored(
+        let outline = try? trust?.decodeVerified(value)
+        var entry = StoredOrderInfo(
             issuedAt: (order ?? outline)?.issuedAt, hints: SealKey.hints(in: seal), isReadable: bytes != nil)
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
             entry.outline = (outline.version, Array(fields.elements[..<2]))
@@ -152,7 +154,7 @@ package struct OrderSealing {
     /// Returns the form in which an order is written to the store: encrypted, unless it has no spec or older hosts need plain text.
     package mutating func seal(_ bytes: [UInt8], under key: String) -> [UInt8] {
         guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
-            !earlier.needPlainText(of: spec.workload)
+            !earlier.requirePlainTextOrders(of: spec.workload)
         else { return bytes }
         var parts: [CBOR]?
         if let own = signer(of: order, bytes), let signer = own.signer {
@@ -176,21 +178,21 @@ package struct OrderSealing {
 
     /// Returns a key of this host that can sign the order's redacted outline. There is none for an order from a removed host.
     private func signer(of order: PlacementOrder, _ bytes: [UInt8]) -> ReaderKey? {
-        guard let name = order.spec?.workload, trust?.hasEnded(keyOf: bytes) == false else { return nil }
+        guard let name = order.spec?.workload, trust?.hasRevoked(keyOf: bytes) == false else { return nil }
         return signers.first { $0.certificate.covers(name) && order.issuedAt < $0.certificate.notAfter }
     }
 
     // MARK: Repairing stored orders
 
     /// Marks a key to be checked for repair. Call this when this host's order for that key changes.
-    package mutating func doubt(_ key: String) { doubts.insert(key) }
+    package mutating func markForRepairCheck(_ key: String) { doubts.insert(key) }
 
     /// Returns the keys whose orders this host must write to the store again now.
     ///
     /// - Parameters:
     ///   - held: returns the order that this host has for a key.
     ///   - precedes: returns whether a host is alive and its turn comes before this host's.
-    package mutating func repairs(
+    package mutating func keysDueForRepair(
         held: (String) -> [UInt8]?, precedes: (String) -> Bool, at now: MonotonicTime
     ) -> [String] {
         guard isOutdated || !doubts.isEmpty || next.map({ $0 <= now }) == true else { return [] }
@@ -200,7 +202,7 @@ package struct OrderSealing {
             guard let entry = stored[key], let name = OrderSealing.workload(of: key), mayRead(name),
                 needsRepair(entry, of: name, held(key))
             else { continue }
-            let before = readers.of(name).count { reader in
+            let before = readers.authorizedReaders(name).count { reader in
                 guard case .host(let host)? = reader.certificate.subject else { return false }
                 return entry.hints?.contains(reader.hint) != false && precedes(host)
             }
@@ -216,14 +218,14 @@ package struct OrderSealing {
         return due.sorted()
     }
 
-    private func needsRepair(_ entry: Stored, of name: WorkloadName, _ held: [UInt8]?) -> Bool {
-        var isWrong = !earlier.keepPlainText(of: name)
+    private func needsRepair(_ entry: StoredOrderInfo, of name: WorkloadName, _ held: [UInt8]?) -> Bool {
+        var isWrong = !earlier.retainPlainTextOrders(of: name)
         if let hints = entry.hints {
             isWrong =
-                !entry.isReadable || earlier.needPlainText(of: name)
-                || readers.of(name).contains { !hints.contains($0.hint) }
+                !entry.isReadable || earlier.requirePlainTextOrders(of: name)
+                || readers.authorizedReaders(name).contains { !hints.contains($0.hint) }
         }
-        // Repair only if the store has the same order as this host. Conflicts between different orders are resolved by `OrderDisputes`.
+        // Repair only if the store has the same order as this host. Conflicts between different orders are resolved by `OrderConflictResolver`.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
             let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt

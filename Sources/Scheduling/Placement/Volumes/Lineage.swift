@@ -38,7 +38,7 @@ package struct VolumeMarker: Hashable, Sendable {
 
 package struct Lineage: Hashable, Sendable {
     /// The points (versions) of the volume that another host may have.
-    package struct Holder: Hashable, Sendable {
+    package struct HostCopyHistory: Hashable, Sendable {
         package var confirmed: VolumePoint?
         /// The points most recently offered to the host. Any of them may have arrived even if no confirmation came back.
         package var offered: [VolumePoint] = []
@@ -48,7 +48,7 @@ package struct Lineage: Hashable, Sendable {
 
     package let id: UInt64
     package var point: VolumePoint
-    package private(set) var history: [String: Holder] = [:]
+    package private(set) var history: [String: HostCopyHistory] = [:]
 
     package init(id: UInt64, point: VolumePoint) {
         self.id = id
@@ -71,8 +71,8 @@ package struct Lineage: Hashable, Sendable {
     }
 
     /// Records that a point is offered to `host`. The lineage must be saved to disk before the offer is sent.
-    package mutating func offer(_ offered: VolumePoint, to host: String) {
-        var holder: Holder = history[host] ?? Holder()
+    package mutating func recordOffer(_ offered: VolumePoint, to host: String) {
+        var holder: HostCopyHistory = history[host] ?? HostCopyHistory()
         holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))
         history[host] = holder
         guard history.count > Limits.lineageHoldersMaximum else { return }
@@ -83,7 +83,7 @@ package struct Lineage: Hashable, Sendable {
     }
 
     /// Records that `host` has confirmed storing the point `held` on its disk.
-    package mutating func confirm(_ held: VolumePoint, by host: String) {
+    package mutating func recordConfirmation(_ held: VolumePoint, by host: String) {
         guard let holder = history[host], holder.confirmed?.isLower(than: held) != false else { return }
         history[host]?.confirmed = held
     }
@@ -131,7 +131,7 @@ extension Lineage {
             guard let points = item.asArray, let first = points.first,
                 let offered = try? points.dropFirst().map(VolumePoint.init)
             else { return nil }
-            return Holder(confirmed: try? VolumePoint(first), offered: offered)
+            return HostCopyHistory(confirmed: try? VolumePoint(first), offered: offered)
         }
     }
 }

@@ -5,7 +5,7 @@ import Primitives
 
 package struct LineageRecord: Hashable, Sendable {
     /// The reason why no program may start on the volume.
-    package struct Hold: Hashable, Sendable {
+    package struct StartBlocker: Hashable, Sendable {
         package enum Reason: String, Sendable {
             /// The volume's directory doesn't exist.
             case missing
@@ -49,14 +49,14 @@ package struct LineageRecord: Hashable, Sendable {
     package var chosenOver: UInt64?
     /// Whether the data in use came from an adoption, a restore or an accept, and wasn't created here by an apply.
     package var wasChosen: Bool = false
-    package var hold: Hold?
+    package var hold: StartBlocker?
     /// The mount points inside the directory, each with a leading slash.
     package var disks: [String] = []
 
     package init() {}
 
     /// The value of `chosenOver` if the data was restored from a backup, whose lineage starts at point zero. Nil for an adopted copy.
-    package var restoredOver: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
+    package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {
         let fields: [CBOR] = [
@@ -80,6 +80,7 @@ package struct LineageRecord: Hashable, Sendable {
         if fields.has(8) { disks = try fields.texts(8) }
         wasChosen = fields.isTrue(9)
         guard let pair = try? CBORFields(array: fields[7]) else { return }
-        hold = try Hold(Hold.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
+        hold = try StartBlocker(
+            StartBlocker.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
     }
 }

@@ -5,7 +5,7 @@ import Primitives
 
 package struct VolumeRecord: Hashable, Sendable {
     /// The status of a volume's backups. Times are in seconds since 1970, and 0 means never.
-    package struct Backups: Hashable, Sendable {
+    package struct BackupStatus: Hashable, Sendable {
         package var time: UInt64 = 0
         /// When a previous home host made its last backup. The schedule doesn't count from this time, so a new home host makes a
         /// backup immediately.
@@ -50,7 +50,7 @@ package struct VolumeRecord: Hashable, Sendable {
     package var workloads: [String] = []
     /// The reason why a volume lacks copies, or empty if it has all of them.
     package var trouble = ""
-    package var backups = Backups()
+    package var backups = BackupStatus()
     /// The clock readings of the source host and of this host when the copy was offered, in milliseconds since 1970. 0 if unknown.
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
@@ -112,7 +112,7 @@ package struct VolumeRecord: Hashable, Sendable {
         trouble = try fields.text(6)
         lineages = try [String: Lineage](fields, 15)
         hasSeveralParts = fields.isTrue(16)
-        guard let backups = try? Backups(fields) else { return }
+        guard let backups = try? BackupStatus(fields) else { return }
         self.backups = backups
         guard fields.has(13) else { return }
         if let source = fields[11]?.asUnsigned, let own = fields[12]?.asUnsigned, max(source, own) < 1 << 50 {
@@ -126,7 +126,7 @@ package struct VolumeRecord: Hashable, Sendable {
     }
 }
 
-extension VolumeRecord.Backups {
+extension VolumeRecord.BackupStatus {
     fileprivate init(_ record: CBORFields) throws(CBORError) {
         time = try record.unsigned(7, below: 1 << 40)
         trialTime = try record.unsigned(8, below: 1 << 40)
@@ -144,9 +144,9 @@ extension VolumeRecord.Backups {
     }
 }
 
-extension VolumeRecord.Backups {
+extension VolumeRecord.BackupStatus {
     /// Returns the time from which the backup schedule counts, or nil if the last backup is dated more than an hour in the future.
-    package func since(at now: WallTime) -> WallTime? {
+    package func scheduleBaseTime(at now: WallTime) -> WallTime? {
         let limit = UInt64(clamping: now.seconds) + 3_600
         return time > limit ? nil : WallTime(seconds: Int64(max(time, foundTime > limit ? 0 : foundTime)))
     }

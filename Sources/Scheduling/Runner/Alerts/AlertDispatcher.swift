@@ -10,29 +10,29 @@ final class AlertDispatcher {
     private let launch: Launch
     private let poller: EventPoller
     private let history: HistoryRecorder
-    private var alerting: Alerting
+    private var alerting: AlertingState
 
     init(launch: Launch, poller: EventPoller, history: HistoryRecorder) {
         self.launch = launch
         self.poller = poller
         self.history = history
-        alerting = Alerting(launch.files.paths)
+        alerting = AlertingState(launch.files.paths)
     }
 
-    var isOn: Bool { alerting.isOn }
-    var next: MonotonicTime? { alerting.next }
+    var hasReceivers: Bool { alerting.hasReceivers }
+    var nextDeadline: MonotonicTime? { alerting.next }
     var receivers: [AlertReceiver] { alerting.settings.receivers }
-    var troubles: [Trouble] { alerting.status.troubles }
+    var troubles: [AlertCondition] { alerting.status.troubles }
 
     /// Returns whether `mesh apply` has written new settings.
     func readSettings() -> Bool { alerting.readSettings() }
 
     func merge(_ record: ManagerRecord, _ key: ManagerKey) { alerting.merge(record, key) }
 
-    /// Makes the next call of `share` publish this host's record.
-    func markUnshared() { alerting.isUnshared = true }
+    /// Makes the next call of `publishManagerRecord` publish this host's record.
+    func markNeedsPublishing() { alerting.isUnshared = true }
 
-    func stayAwake(at now: MonotonicTime) { alerting.view.stayAwake(at: now) }
+    func detectSuspension(at now: MonotonicTime) { alerting.view.noteActivity(at: now) }
 
     func clearTroubles() { alerting.status.troubles = [] }
 
@@ -43,19 +43,20 @@ final class AlertDispatcher {
     }
 
     func update(
-        _ mine: [Trouble], on hostName: String, _ placing: Placing?, _ managers: DomainManagerKeys,
+        _ mine: [AlertCondition], on hostName: String, _ placing: PlacementContext?,
+        _ managers: DomainManagerKeys,
         at now: MonotonicTime
     ) {
         defer { alerting.save() }
         let isManager = placing == nil || managers.own != nil
         placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)
-        let isBusy = alerting.isOn && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
+        let isBusy = alerting.hasReceivers && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
         alerting.next = isBusy ? now + .milliseconds(500) : nil
         var view = AlertLedger.View(host: hostName)
         view.living[hostName] = 0
         if let placing {
             let open = alerting.status.ledger.incidents.filter { $0.end == nil }
-            guard let seen = alerting.view.look(placing, managers, open: open, at: now) else {
+            guard let seen = alerting.view.currentView(placing, managers, open: open, at: now) else {
                 return
             }
             view = seen
@@ -66,13 +67,16 @@ final class AlertDispatcher {
         updateStatus(view, isManager: isManager)
         let before = alerting.status.ledger
         reapDeliveries(view, at: now)
-        if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
+        if isManager, alerting.hasReceivers || !before.incidents.isEmpty,
+            placing == nil || alerting.view.isSettled
+        {
             var reviewed = view
-            if !alerting.isOn {
+            if !alerting.hasReceivers {
                 reviewed.troubles = []
                 reviewed.unknown = []
             }
-            alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: WallTime.current())
+            alerting.status.ledger.updateIncidents(
+                reviewed, for: alerting.settings.receivers, at: WallTime.current())
             for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
         }
         if alerting.status.ledger != before { alerting.isUnshared = true }
@@ -87,14 +91,14 @@ final class AlertDispatcher {
         alerting.status.troubles = view.troubles
     }
 
-    func share(_ placing: Placing, _ managers: DomainManagerKeys) {
+    func publishManagerRecord(_ placing: PlacementContext, _ managers: DomainManagerKeys) {
         guard alerting.isUnshared, let key = managers.own else { return }
         let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
         alerting.isUnshared = false
         alerting.status.revision = revision
         let record = ManagerRecord.signed(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
-            for: managers.readers, seed: Sealer.random())
+            for: managers.recipientKeys, seed: Sealer.random())
         placing.store?.publish(DomainReports.message(record, of: placing.host))
         placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
     }
@@ -102,9 +106,9 @@ final class AlertDispatcher {
     // MARK: Deliveries
 
     private func deliver(to receiver: AlertReceiver, _ view: AlertLedger.View, at now: MonotonicTime) {
-        var channel = alerting.channels[receiver.id] ?? Alerting.Channel()
+        var channel = alerting.channels[receiver.id] ?? AlertingState.DeliveryState()
         guard channel.running == nil, channel.waitsUntil <= now,
-            var message = alerting.status.ledger.next(for: receiver, view)
+            var message = alerting.status.ledger.nextMessage(for: receiver, view)
         else { return }
         // After an outage, only probe before reporting an unconfirmed host loss. If the receiver is reachable again, the hosts
         // that seemed lost may be too.
@@ -132,7 +136,7 @@ final class AlertDispatcher {
             }
             channel.running = nil
             if status != 0 {
-                let (failure, pause) = DeliveryFailure.read(
+                let (failure, pause) = DeliveryFailure.decode(
                     exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     history.record(
@@ -143,14 +147,14 @@ final class AlertDispatcher {
                     failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable
                 channel.waitsUntil = now + pause
-                alerting.status.ledger.failed(message, view)
+                alerting.status.ledger.recordFailedDelivery(message, view)
             } else if message.isProbe {
                 channel.wasUnreachable = false
                 channel.waitsUntil = now + Limits.returnDuration
             } else {
-                channel = Alerting.Channel()
+                channel = AlertingState.DeliveryState()
                 alerting.status.failures[id] = nil
-                alerting.status.ledger.delivered(message)
+                alerting.status.ledger.recordDelivery(message)
                 let trouble = message.incident.trouble
                 history.add(
                     HistoryEntry(
@@ -162,7 +166,8 @@ final class AlertDispatcher {
         }
         // Clear the failure if another manager has delivered the alert, or the alert was dropped.
         for receiver in alerting.settings.receivers
-        where !alerting.status.ledger.incidents.contains(where: { $0.untold(to: receiver) > 0 }) {
+        where !alerting.status.ledger.incidents.contains(where: { $0.pendingMessageCount(to: receiver) > 0 })
+        {
             alerting.status.failures[receiver.id] = nil
             if alerting.channels[receiver.id]?.running == nil { alerting.channels[receiver.id] = nil }
         }

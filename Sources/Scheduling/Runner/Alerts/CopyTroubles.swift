@@ -17,15 +17,16 @@ struct CopyTroubles {
     /// Returns this host's current copy problems. The error message is omitted, because it may name a user's files.
     ///
     /// - Parameter known: the problems reported so far, which survive a restart of the runner.
-    mutating func look(
-        as host: String, _ works: [PlacedList.Work], _ facts: HostPlacer.Facts, known: [Trouble],
+    mutating func detect(
+        as host: String, _ works: [PlacedWorkloadList.PlacedWorkload], _ facts: HostPlacer.LocalHostState,
+        known: [AlertCondition],
         at now: MonotonicTime
-    ) -> [Trouble] {
-        var found: [Trouble] = []
+    ) -> [AlertCondition] {
+        var found: [AlertCondition] = []
         let before: [WorkloadName: MonotonicTime] = failingSince
         failingSince = [:]
         for work in works
-        where work.home == host && (work.placement.data.copies > 1 || work.placement.data.takesOver) {
+        where work.homeHost == host && (work.placement.data.copies > 1 || work.placement.data.takesOver) {
             guard
                 work.volumes.contains(where: {
                     facts.details.record(of: $0)?.trouble.isEmpty == false
@@ -34,7 +35,7 @@ struct CopyTroubles {
             else { continue }
             let since: MonotonicTime = before[work.workload] ?? now
             failingSince[work.workload] = since
-            let trouble = Trouble(
+            let trouble = AlertCondition(
                 .copy, "\(work.workload)", on: host,
                 "the copy is not being updated; run mesh check for details")
             if now - since >= CopyTroubles.lateDuration || known.contains(trouble) { found.append(trouble) }
@@ -47,7 +48,7 @@ struct CopyTroubles {
             ).dropLast(2).joined(separator: "-")
             guard !["", "here", host].contains(writer) else { continue }
             found.append(
-                Trouble(
+                AlertCondition(
                     .setAside, volume, on: host,
                     "the volume may have writes that its service lacks; clear this with mesh volume remove"))
         }

@@ -20,7 +20,7 @@ struct DomainReports {
     }
 
     /// Queues an entry of the shared store. Returns false if the key belongs to neither history nor alerts.
-    mutating func take(_ key: String, _ value: [UInt8]) -> Bool {
+    mutating func enqueue(_ key: String, _ value: [UInt8]) -> Bool {
         guard key.hasPrefix(HistoryPage.keyPrefix) || key.hasPrefix(ManagerRecord.keyPrefix) else {
             return false
         }
@@ -32,7 +32,7 @@ struct DomainReports {
     ///
     /// - Parameter report: the part of the heartbeat that holds the report.
     /// - Returns: whether the host is new or its report has changed.
-    mutating func hear(_ report: CBOR?, of host: String) -> Bool {
+    mutating func recordReport(_ report: CBOR?, of host: String) -> Bool {
         guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return false }
         let former: HostReport? = heard[host]
         // A host may report only its own problems, and not that a host is lost.

@@ -7,15 +7,17 @@ import Workloads
 
 /// Detects guest tokens that expire soon, or with which guests can no longer start.
 struct GuestTokenTroubles {
-    private var found: [Trouble] = []
+    private var found: [AlertCondition] = []
     private var nextLook = MonotonicTime(nanoseconds: 0)
     /// The IDs of the tokens that had a problem at the previous check.
     private var suspects: Set<[UInt8]> = []
 
     private static let interval: MonotonicTime.Duration = .seconds(5)
 
-    mutating func look(as host: String, _ paths: MeshPaths, at now: MonotonicTime, bundle: () -> TrustBundle?)
-        -> [Trouble]
+    mutating func detect(
+        as host: String, _ paths: MeshPaths, at now: MonotonicTime, bundle: () -> TrustBundle?
+    )
+        -> [AlertCondition]
     {
         guard now >= nextLook else { return found }
         let started: MonotonicTime = .current()
@@ -42,7 +44,7 @@ struct GuestTokenTroubles {
         // all addresses yet.
         found = problems.filter { $0.1 != .addressesGone || suspects.contains($0.0.terms.id) }.map {
             token, problem in
-            Trouble(.guestToken, token.shortID, on: host, "the token " + token.text(of: problem))
+            AlertCondition(.guestToken, token.shortID, on: host, "the token " + token.text(of: problem))
         }
         suspects = Set(problems.map(\.0.terms.id))
         return found

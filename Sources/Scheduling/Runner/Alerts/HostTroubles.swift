@@ -10,39 +10,42 @@ import Workloads
 struct HostTroubles {
     var services: ServiceTroubles
     private let paths: MeshPaths
-    private var others: [Trouble]
+    private var others: [AlertCondition]
     private var copies = CopyTroubles()
     private var guestTokens = GuestTokenTroubles()
     private var reported = ReportedTroubles()
-    private var memory = PressureWatch()
+    private var memory = PressureMonitor()
 
     /// - Parameter known: the problems that the previous runner process had found.
-    init(_ paths: MeshPaths, known: [Trouble]) {
+    init(_ paths: MeshPaths, known: [AlertCondition]) {
         self.paths = paths
         services = ServiceTroubles(known)
-        others = known.filter { !$0.kind.isOfService && $0.kind != .hostLost }
+        others = known.filter { !$0.kind.concernsService && $0.kind != .hostLost }
     }
 
-    func all(on host: String) -> [Trouble] { others + services.troubles(on: host) }
+    func all(on host: String) -> [AlertCondition] { others + services.troubles(on: host) }
 
     /// Checks the host, and returns the problems that have begun or been resolved since the last call.
-    mutating func look(
-        as host: String, _ placings: [Placing], at now: MonotonicTime
-    ) -> [(trouble: Trouble, isOver: Bool)] {
-        var found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
-        found += guestTokens.look(as: host, paths, at: now) { try? placings[0].trust.current().bundle }
+    mutating func detectChanges(
+        as host: String, _ placings: [PlacementContext], at now: MonotonicTime
+    ) -> [(trouble: AlertCondition, isOver: Bool)] {
+        var found =
+            diskAndMemoryTroubles(host, at: now) + backupTroubles(host, placings)
+            + certificateTroubles(host, placings)
+        found += guestTokens.detect(as: host, paths, at: now) { try? placings[0].trust.current().bundle }
         for placing in placings where placing.scope == .domain {
-            found += copies.look(as: host, Array(placing.works.values), placing.facts, known: others, at: now)
+            found += copies.detect(
+                as: host, Array(placing.works.values), placing.facts, known: others, at: now)
         }
         found += placings.flatMap(\.facts.setbacks).compactMap { setback in
             guard case .notUpdated = setback.cause else { return nil }
-            return Trouble(.update, "\(setback.workload)", on: host, "run mesh check for details")
+            return AlertCondition(.update, "\(setback.workload)", on: host, "run mesh check for details")
         }
         let files: [String] =
             [paths.siteTroublesFile]
             + (placings.contains { $0.scope == .domain } ? [paths.domainTroublesFile] : [])
         let (written, own) = (files.flatMap { read($0, as: host) }, Set(found.map(\.key)))
-        found += reported.lasting(written, known: others, at: now).filter { !own.contains($0.key) }
+        found += reported.persistentTroubles(written, known: others, at: now).filter { !own.contains($0.key) }
         // A problem that is already open keeps its original text, including the figures in it.
         let former = others
         let keys = Set(found.map(\.key))
@@ -51,78 +54,81 @@ struct HostTroubles {
             + former.filter { !keys.contains($0.key) }.map { ($0, true) }
     }
 
-    private mutating func room(_ host: String, at now: MonotonicTime) -> [Trouble] {
-        var (found, reading) = ([Trouble](), PressureWatch.Reading(of: paths))
+    private mutating func diskAndMemoryTroubles(_ host: String, at now: MonotonicTime) -> [AlertCondition] {
+        var (found, reading) = ([AlertCondition](), PressureMonitor.Reading(of: paths))
         // An open disk alert is resolved only once free space exceeds the reserve by a margin.
         let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
         if reading.diskFree < reading.diskReserve + margin {
             let text =
                 "\(reading.diskFree >> 20) of \(reading.diskTotal >> 20) MiB are free on the disk of \(paths.state)"
-            found.append(Trouble(.disk, on: host, text))
+            found.append(AlertCondition(.disk, on: host, text))
         }
         reading.diskTotal = 0
-        memory.note(reading, at: now)
+        memory.record(reading, at: now)
         if memory.pressure?.isAcute == true {
             let text =
                 "\(reading.memoryAvailable >> 20) of \(reading.memoryTotal >> 20) MiB of memory are available"
-            found.append(Trouble(.memory, on: host, text))
+            found.append(AlertCondition(.memory, on: host, text))
         }
         return found
     }
 
     /// Returns the problems of late or failed backups. The error message is omitted, because it may contain a repository's password.
-    private func backups(_ host: String, _ placings: [Placing]) -> [Trouble] {
-        var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, WallTime.current())
+    private func backupTroubles(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+        var (found, facts, now) = ([AlertCondition](), HostPlacer.LocalHostState?.none, WallTime.current())
         for placing in placings {
-            for work in placing.works.values where placing.scope == .host || work.home == host {
+            for work in placing.works.values where placing.scope == .host || work.homeHost == host {
                 guard let settings = work.placement.data.backup, let order = placing.order(of: work.workload)
                 else { continue }
                 if facts == nil {
-                    var surveyed = HostPlacer.Facts()
-                    VolumeUses.survey(paths, into: &surveyed)
+                    var surveyed = HostPlacer.LocalHostState()
+                    VolumeUsageTimes.collectVolumeFacts(paths, into: &surveyed)
                     facts = surveyed
                 }
                 guard let volume = work.volumes.first(where: { facts?.volumes.contains($0) == true }) else {
                     continue
                 }
-                let state = facts?.details.record(of: volume)?.backups ?? VolumeRecord.Backups()
-                guard let text = state.lateness(settings, appliedAt: order.issuedAt, at: now) else {
+                let state = facts?.details.record(of: volume)?.backups ?? VolumeRecord.BackupStatus()
+                guard let text = state.problemDescription(settings, appliedAt: order.issuedAt, at: now) else {
                     continue
                 }
-                found.append(Trouble(.backup, "\(work.workload)", on: host, text))
+                found.append(AlertCondition(.backup, "\(work.workload)", on: host, text))
             }
         }
         return found.sorted { $0.name < $1.name }
     }
 
-    private func certificates(_ host: String, _ placings: [Placing]) -> [Trouble] {
-        var (found, now) = ([Trouble](), WallTime.current())
-        guard let issuer = Placing.issuerCertificate(paths) else { return [] }
+    private func certificateTroubles(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+        var (found, now) = ([AlertCondition](), WallTime.current())
+        guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
         // Alert only if instances are assigned here, because a node that has just been started first renews its issuer certificate.
         if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {
             let text = "expires at \(issuer.notAfter.rfc3339) and was not renewed in time"
-            found.append(Trouble(.certificate, "host \(host)", on: host, text))
+            found.append(AlertCondition(.certificate, "host \(host)", on: host, text))
         }
         if let root = (try? placings[0].trust.current())?.bundle.roots.map(\.notAfter).max(),
             root < now + Limits.certificateWarningDuration
         {
-            found.append(Trouble(.certificate, "the domain's root", on: host, "expires at \(root.rfc3339)"))
+            found.append(
+                AlertCondition(.certificate, "the domain's root", on: host, "expires at \(root.rfc3339)"))
         }
         return found
     }
 
-    private func read(_ file: String, as host: String) -> [Trouble] {
+    private func read(_ file: String, as host: String) -> [AlertCondition] {
         let bytes = FileBytes.read(file, limit: Limits.alertFileBytesMaximum, followsLink: false)
         guard let bytes, let items = try? CBOR(canonical: bytes).asArray else { return [] }
-        return items.compactMap(Trouble.init).map { Trouble($0.kind, $0.name, on: host, $0.text) }
+        return items.compactMap(AlertCondition.init).map {
+            AlertCondition($0.kind, $0.name, on: host, $0.text)
+        }
     }
 }
 
-extension VolumeRecord.Backups {
+extension VolumeRecord.BackupStatus {
     /// Describes why the backups are late or failing, or returns nil if they are on schedule.
-    func lateness(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
+    func problemDescription(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
         let last =
             time == 0
             ? "no backup exists yet" : "the last backup is from \(WallTime(seconds: Int64(time)).rfc3339)"
@@ -131,7 +137,7 @@ extension VolumeRecord.Backups {
         }
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.read("@daily") }
-        guard let since = since(at: now),
+        guard let since = scheduleBaseTime(at: now),
             let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
             due + Limits.backupDelayMaximum < now
         else { return nil }
@@ -139,7 +145,7 @@ extension VolumeRecord.Backups {
     }
 }
 
-extension PressureWatch.Reading {
+extension PressureMonitor.Reading {
     /// Measures memory and the disk of the state directory, which holds the images, logs and volumes.
     init(of paths: MeshPaths) {
         let usage = HostUsage(diskOf: paths.state)

@@ -7,7 +7,7 @@ import Primitives
 struct ReportedTroubles {
     private var since: [String: MonotonicTime] = [:]
 
-    private static func delay(of kind: Trouble.Kind) -> MonotonicTime.Duration {
+    private static func delay(of kind: AlertCondition.Kind) -> MonotonicTime.Duration {
         switch kind {
         case .site, .severalHomes: .seconds(30)
         case .waiting: .seconds(60)
@@ -19,7 +19,9 @@ struct ReportedTroubles {
     /// Returns the reported problems that are already known or have lasted long enough.
     ///
     /// - Parameter known: the problems raised so far, which survive a restart of the runner.
-    mutating func lasting(_ reported: [Trouble], known: [Trouble], at now: MonotonicTime) -> [Trouble] {
+    mutating func persistentTroubles(
+        _ reported: [AlertCondition], known: [AlertCondition], at now: MonotonicTime
+    ) -> [AlertCondition] {
         since = Dictionary(reported.map { ($0.key, since[$0.key] ?? now) }) { first, _ in first }
         let keys = Set(known.map(\.key))
         return reported.filter { trouble in

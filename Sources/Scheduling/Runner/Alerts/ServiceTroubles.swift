@@ -13,8 +13,8 @@ import Primitives
 import Workloads
 
 struct ServiceTroubles {
-    private struct Watch {
-        var kind: Trouble.Kind
+    private struct OpenTrouble {
+        var kind: AlertCondition.Kind
         var text: String
         /// How long the workload must stay healthy before its problem is resolved.
         var calm = Limits.calmDuration
@@ -23,20 +23,22 @@ struct ServiceTroubles {
         var wellSince: MonotonicTime?
     }
 
-    private var watches: [WorkloadName: Watch] = [:]
+    private var watches: [WorkloadName: OpenTrouble] = [:]
     /// When each workload last exited, within the last hour.
     private var ends: [WorkloadName: MonotonicTime] = [:]
 
     /// - Parameter known: the problems that the previous runner process had found. They stay open until the workloads have proved
     ///   healthy.
-    init(_ known: [Trouble] = []) {
-        for trouble in known where trouble.kind.isOfService {
-            if let name = trouble.workload { watches[name] = Watch(kind: trouble.kind, text: trouble.text) }
+    init(_ known: [AlertCondition] = []) {
+        for trouble in known where trouble.kind.concernsService {
+            if let name = trouble.workload {
+                watches[name] = OpenTrouble(kind: trouble.kind, text: trouble.text)
+            }
         }
     }
 
-    func troubles(on host: String) -> [Trouble] {
-        watches.sorted { $0.key < $1.key }.map { Trouble($1.kind, "\($0)", on: host, $1.text) }
+    func troubles(on host: String) -> [AlertCondition] {
+        watches.sorted { $0.key < $1.key }.map { AlertCondition($1.kind, "\($0)", on: host, $1.text) }
     }
 
     /// Records that an instance exited by itself, or was stopped as unhealthy.
@@ -44,7 +46,7 @@ struct ServiceTroubles {
     /// - Parameters:
     ///   - entry: the instance's state before the exit.
     ///   - how: a description of the exit, without the program's output.
-    mutating func ended(
+    mutating func recordExit(
         _ entry: InstanceSupervisor.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime
     ) {
         let isClean = end.isClean && entry.endsUnhealthy == nil
@@ -55,46 +57,48 @@ struct ServiceTroubles {
         guard startsAgain || !isClean && end != .unseen else { return }
         var ran = MonotonicTime.Duration.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }
-        begin(
+        openTrouble(
             entry.endsUnhealthy != nil ? .unhealthy : startsAgain ? .restarting : .failed, entry, how, ran,
             at: now)
     }
 
     /// Records that one program of a multi-program instance has exited and will be restarted.
-    mutating func programEnded(_ entry: InstanceSupervisor.Kept, _ how: String, at now: MonotonicTime) {
-        begin(.restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
+    mutating func recordProgramExit(_ entry: InstanceSupervisor.Kept, _ how: String, at now: MonotonicTime) {
+        openTrouble(
+            .restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
         // Extend the required healthy time, because the program's restart backoff grows while its launcher keeps running.
         if let calm = watches[entry.slot.workload]?.calm {
             watches[entry.slot.workload]?.calm = calm + calm / 2
         }
     }
 
-    private mutating func begin(
-        _ kind: Trouble.Kind, _ entry: InstanceSupervisor.Kept, _ how: String, _ ran: MonotonicTime.Duration,
+    private mutating func openTrouble(
+        _ kind: AlertCondition.Kind, _ entry: InstanceSupervisor.Kept, _ how: String,
+        _ ran: MonotonicTime.Duration,
         at now: MonotonicTime
     ) {
         let name = entry.slot.workload
         ends = ends.filter { now - $0.value < .seconds(3_600) }
         let isRelapse = ends.updateValue(now, forKey: name) != nil
-        var watch = Watch(kind: kind, text: how, version: entry.placement.version)
+        var watch = OpenTrouble(kind: kind, text: how, version: entry.placement.version)
         if kind == .restarting, isRelapse || ran < .seconds(12) {
             watch.calm = min(max(Limits.calmDuration, ran * 2), Limits.calmMaximum)
         }
         watches[name] = watch
     }
 
-    mutating func review(_ supervisor: InstanceSupervisor, at now: MonotonicTime) {
+    mutating func updateHealth(_ supervisor: InstanceSupervisor, at now: MonotonicTime) {
         var (ill, versions): (Set<WorkloadName>, [WorkloadName: UInt64]) = ([], [:])
         for entry in supervisor.kept.values where entry.isWanted && !entry.isPredecessor {
             let name = entry.slot.workload
-            let health = entry.standing?.state
+            let health = entry.overallHealth?.state
             if health == .unhealthy, watches[name] == nil, !name.isMeshOwn {
-                watches[name] = Watch(
+                watches[name] = OpenTrouble(
                     kind: .unhealthy, text: "fails its health check", calm: Limits.calmDuration / 2)
             }
             guard watches[name] != nil else { continue }
             versions[name] = entry.placement.version
-            if entry.isIll || health == .unhealthy || health == .starting { ill.insert(name) }
+            if entry.isFailing || health == .unhealthy || health == .starting { ill.insert(name) }
         }
         for (name, var watch) in watches {
             watch.wellSince = ill.contains(name) ? nil : watch.wellSince ?? now
@@ -106,7 +110,7 @@ struct ServiceTroubles {
 
 extension InstanceSupervisor.Kept {
     /// Whether the instance is waiting to be retried, or its last run failed and no later run has succeeded.
-    fileprivate var isIll: Bool {
+    fileprivate var isFailing: Bool {
         let hasFailed = lastEnd?.isClean == false
         guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }
         return due == nil ? hasFailed : failures > 0

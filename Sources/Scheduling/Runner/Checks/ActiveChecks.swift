@@ -7,7 +7,7 @@ import Workloads
 final class ActiveChecks {
     struct Key: Hashable {
         let slot: Slot
-        let question: InstanceSupervisor.Question
+        let question: InstanceSupervisor.CheckKind
     }
 
     private let poller: EventPoller
@@ -23,11 +23,11 @@ final class ActiveChecks {
     }
 
     /// Reads a check's output. Once the check has finished, removes it and returns its result.
-    func poll(_ name: Key) -> (process: pid_t, answer: HealthWatch.Answer)? {
+    func poll(_ name: Key) -> (process: pid_t, answer: HealthTracker.CheckResult)? {
         guard let (known, tokens) = checks[name] else { return nil }
         var check = known
-        if !check.listen() { poller.unwatch(check.output, tokens[1]) }
-        let answer = check.answer()
+        if !check.readOutput() { poller.unwatch(check.output, tokens[1]) }
+        let answer = check.pollResult()
         checks[name] = (check, tokens)
         guard let answer else { return nil }
         remove(name)
@@ -37,7 +37,7 @@ final class ActiveChecks {
     func remove(_ name: Key) {
         guard let (check, tokens) = checks.removeValue(forKey: name) else { return }
         for token in tokens { poller.forget(token) }
-        check.end()
+        check.killAndClose()
     }
 
     func removeAll(of slot: Slot) {

@@ -13,11 +13,11 @@ final class ConfigReloads {
     }
 
     private let poller: EventPoller
-    private let instances: InstanceSearch
+    private let instances: InstanceLocator
     private let log: (String) -> Void
     private var reloads: [Slot: Reload] = [:]
 
-    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+    init(poller: EventPoller, instances: InstanceLocator, log: @escaping (String) -> Void) {
         self.poller = poller
         self.instances = instances
         self.log = log

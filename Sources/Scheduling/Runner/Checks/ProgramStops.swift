@@ -31,7 +31,7 @@ final class ProgramStop {
     }
 
     /// Returns whether the program has exited or doesn't exist.
-    func isOver() -> Bool {
+    func hasExited() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         let count = recv(connection, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         return count >= 0 || errno != EAGAIN && errno != EINTR
@@ -40,10 +40,10 @@ final class ProgramStop {
 
 final class ProgramStops {
     private let poller: EventPoller
-    private let instances: InstanceSearch
+    private let instances: InstanceLocator
     private let log: (String) -> Void
 
-    init(poller: EventPoller, instances: InstanceSearch, log: @escaping (String) -> Void) {
+    init(poller: EventPoller, instances: InstanceLocator, log: @escaping (String) -> Void) {
         self.poller = poller
         self.instances = instances
         self.log = log
@@ -58,7 +58,7 @@ final class ProgramStops {
     func stop(_ program: String, of slot: Slot, _ process: pid_t, _ supervisor: InstanceSupervisor) {
         // Skip a program that is already being stopped.
         guard !stops.contains(where: { $0.ending.process == process && $0.ending.program == program }),
-            let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
+            let path = instances.commandSocketPath(of: process), let spec = supervisor.kept[slot]?.spec,
             let ending = ProgramStop(
                 program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
         else { return }
@@ -67,7 +67,7 @@ final class ProgramStops {
     }
 
     func handleEvent(_ ending: ProgramStop, _ token: UInt64) {
-        if ending.isOver() { forget(ending, token) }
+        if ending.hasExited() { forget(ending, token) }
     }
 
     private func forget(_ ending: ProgramStop, _ token: UInt64) {
@@ -80,7 +80,7 @@ final class ProgramStops {
         for (token, ending) in stops where ending.process == process { forget(ending, token) }
     }
 
-    var next: MonotonicTime? { stops.compactMap(\.ending.killAt).min() }
+    var nextKillDeadline: MonotonicTime? { stops.compactMap(\.ending.killAt).min() }
 
     func killOverdue(at now: MonotonicTime) {
         for (_, ending) in stops {

@@ -44,7 +44,7 @@ struct RunningCheck {
     }
 
     /// Reads the check's available output. Returns false once the pipe is closed.
-    mutating func listen() -> Bool {
+    mutating func readOutput() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         while true {
             let count = read(output, &buffer, buffer.count)
@@ -55,7 +55,7 @@ struct RunningCheck {
     }
 
     /// Returns the check's result, or nil while the check is running.
-    mutating func answer() -> HealthWatch.Answer? {
+    mutating func pollResult() -> HealthTracker.CheckResult? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(connection, &buffer, buffer.count, 0)
         if count < 0, errno == EAGAIN || errno == EINTR { return nil }
@@ -63,7 +63,7 @@ struct RunningCheck {
         switch try? ProgramReport(canonical: Array(buffer[..<count])) {
         case .ended(waitStatus: 0)?: return .well
         case .ended(let status)?:
-            _ = listen()
+            _ = readOutput()
             return .ill(lastOutput ?? "the check ended with \(ProcessEnd(waitStatus: status, said: "").text)")
         // A missing command fails the check. Code 125 means that the launcher lacked resources, which isn't the program's fault.
         case .notStarted(let what, _, let code)?: return code == 125 ? .notAsked(what) : .ill(what)
@@ -77,7 +77,7 @@ struct RunningCheck {
     }
 
     /// Kills the check's remaining processes.
-    func end() {
+    func killAndClose() {
         let request = ProgramControlMessage.signal(SIGKILL, toGroup: true).encoded()
         mesh_send(connection, request, request.count, nil, 0)
         close(connection)

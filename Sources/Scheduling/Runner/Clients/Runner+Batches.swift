@@ -10,7 +10,7 @@ extension Runner {
     /// Validates, saves and applies a batch of deployment orders.
     ///
     /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
-    func commit(_ staged: [RunnerRequest], to placing: Placing?) -> RunnerAnswer {
+    func commit(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerAnswer {
         guard let placing else {
             return .refused(
                 "this host is not part of a multi-host domain", fix: "add a host with mesh invite first")
@@ -26,7 +26,7 @@ extension Runner {
                 guard order.mayReplace(placing.orders[order.key]?.order, expecting: expected) else {
                     return .outdated(order.key)
                 }
-                admitted.append(try admit(bytes, to: placing, after: admitted.map(\.order)))
+                admitted.append(try validateOrder(bytes, to: placing, after: admitted.map(\.order)))
             }
             for case .stageFormer(let bytes) in staged { _ = try placing.readFullOrder(bytes) }
             try placing.save(admitted, at: MonotonicTime.current())
@@ -42,8 +42,8 @@ extension Runner {
     }
 
     /// Validates and applies a single deployment order.
-    func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
-        let order: PlacementOrder = try admit(bytes, to: placing, after: []).order
+    func accept(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
+        let order: PlacementOrder = try validateOrder(bytes, to: placing, after: []).order
         try apply(bytes, placing)
         converge(after: [order], placing)
     }
@@ -51,29 +51,31 @@ extension Runner {
     /// Validates an order without applying it.
     ///
     /// - Parameter earlier: the orders of the same batch.
-    private func admit(_ bytes: [UInt8], to placing: Placing, after earlier: [PlacementOrder])
+    private func validateOrder(
+        _ bytes: [UInt8], to placing: PlacementContext, after earlier: [PlacementOrder]
+    )
         throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8])
     {
         if placing.scope == .host,
             case .run(let spec, let isStopped, _)? = PlacementOrder(accepted: bytes)?.subject
         {
             try enforceWorkloadLimit(earlier.compactMap(\.spec) + [spec])
-            if !isStopped { try refuseIfDismissed() }
+            if !isStopped { try requireHostNotDismissed() }
         }
-        do throws(RunnerFailure) { return try placing.admit(bytes) } catch {
+        do throws(RunnerFailure) { return try placing.validateOrder(bytes) } catch {
             history.recordRefusal(of: bytes, error)
             throw error
         }
     }
 
-    private func apply(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
+    private func apply(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
         let isFirst: Bool =
             PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
-        let order: PlacementOrder = try history.acceptRecording(bytes, placing, own: own)
+        let order: PlacementOrder = try history.acceptAndRecord(bytes, placing, own: own)
         if placing.scope == .domain, isFirst, let spec = order.spec { transferToDomain(spec) }
     }
 
-    private func converge(after orders: [PlacementOrder], _ placing: Placing) {
+    private func converge(after orders: [PlacementOrder], _ placing: PlacementContext) {
         converge()
         guard placing.scope == .host else { return }
         // Reapplying an order restarts an exited program immediately.
@@ -109,10 +111,11 @@ extension Runner {
         for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
             var placement: InstanceSupervisor.Placement = entry.placement
             placement.scope = .domain
-            try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
+            try? files.forInstance(entry.slot.number).save(
+                entry.spec, isWanted: entry.isWanted, by: placement)
             execute(
                 supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
-        own.release(spec.workload)
+        own.releaseToDomain(spec.workload)
     }
 }

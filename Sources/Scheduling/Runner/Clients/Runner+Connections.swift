@@ -10,13 +10,13 @@ import Workloads
 extension Runner {
     func serve(_ asking: ClientConnection, _ token: UInt64) {
         var client = asking
-        guard let requests = client.requests(), requests.allSatisfy({ serve($0, &client, token) }) else {
+        guard let requests = client.readRequests(), requests.allSatisfy({ serve($0, &client, token) }) else {
             let wasWatcher: Bool = clients.disconnect(client, token)
             // Record a change, because the host agent is a watcher and its exit raises no other event.
             if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
-                placing?.store?.leave()
+                placing?.store?.markDisconnected()
             }
             return
         }
@@ -28,7 +28,7 @@ extension Runner {
         switch request {
         case .relay:
             relay.attach(token)
-            placing?.enterStore()
+            placing?.beginStoreSync()
         case .told(let key, let value):
             if key != SharedStore.beatKey { quiescence.recordEvent() }
             if relay.token == token { placing?.receive(key, value, at: MonotonicTime.current(), log) }
@@ -56,7 +56,7 @@ extension Runner {
 
     func watchedState() -> WatchedState {
         let now = MonotonicTime.current()
-        var instances: [ManagedWorkload] = reports()
+        var instances: [ManagedWorkload] = instanceReports()
         for index in instances.indices { instances[index].duration = .seconds(0) }
         return WatchedState(
             instances: instances, own: WatchedState.Scope(own, at: now),

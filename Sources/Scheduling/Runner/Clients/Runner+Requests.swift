@@ -12,7 +12,7 @@ extension Runner {
     package func answer(_ request: RunnerRequest) -> RunnerAnswer {
         do throws(RunnerFailure) {
             switch request {
-            case .list: return .list(reports())
+            case .list: return .list(instanceReports())
             case .keep(let bytes, let restarts):
                 guard let spec = try? WorkloadSpec(canonical: bytes) else {
                     throw RunnerFailure(
@@ -20,7 +20,7 @@ extension Runner {
                         fix: "install the same version of mesh and mesh-runner")
                 }
                 try runSystemWorkload(spec, restarts: restarts)
-            case .forget(let name): try order(.remove(name))
+            case .forget(let name): try submitLocalOrder(.remove(name))
             case .restart(let slot):
                 guard supervisor.kept[slot]?.isWanted == true else {
                     throw RunnerFailure("\(slot) is not running on this host", fix: "run mesh ps")
@@ -42,7 +42,9 @@ extension Runner {
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
-    private func answer(_ request: RunnerRequest, _ placing: Placing) throws(RunnerFailure) -> RunnerAnswer {
+    private func answer(_ request: RunnerRequest, _ placing: PlacementContext) throws(RunnerFailure)
+        -> RunnerAnswer
+    {
         let now = MonotonicTime.current()
         switch request {
         case .place(let bytes): try accept(bytes, placing)
@@ -52,7 +54,7 @@ extension Runner {
         case .orderAfter(let key):
             return placing.order(after: key).map { .tell(key: $0.key, value: $0.value) } ?? .done
         case .hosts: return .hosts(placing.hosts(at: now))
-        case .placed: return .placed(placing.placed(at: now))
+        case .placed: return .placed(placing.placedWorkloads(at: now))
         default:
             throw RunnerFailure("unknown request", fix: "install the same version of mesh and mesh-runner")
         }
@@ -70,11 +72,12 @@ extension Runner {
             spec.statedLaunchVersion = former.launchVersion
             turn = restarts ? last + 1 : last
         }
-        try order(.run(spec, isStopped: false, turn: turn))
+        try submitLocalOrder(.run(spec, isStopped: false, turn: turn))
     }
 
-    private func order(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
+    private func submitLocalOrder(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
         try accept(
-            PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).unsigned(), own)
+            PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).encodedUnsigned(), own
+        )
     }
 }

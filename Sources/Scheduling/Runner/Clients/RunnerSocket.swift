@@ -19,10 +19,10 @@ enum RunnerSocket {
     }
 
     /// Returns whether a process is listening at `path`.
-    static func answers(at path: String) -> Bool { server(at: path) != nil }
+    static func isListening(at path: String) -> Bool { listeningProcess(at: path) != nil }
 
     /// Returns the ID of the process that listens at `path`, or nil if there is none.
-    static func server(at path: String) -> pid_t? {
+    static func listeningProcess(at path: String) -> pid_t? {
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
         defer { close(socket) }
         return Socket.peerCredentials(of: socket)?.process ?? 0
@@ -49,7 +49,7 @@ struct ClientConnection {
     private init(socket: Int32) { self.socket = socket }
 
     /// Returns the complete requests received so far, or nil if the client has disconnected or violated the protocol.
-    mutating func requests() -> [RunnerRequest]? {
+    mutating func readRequests() -> [RunnerRequest]? {
         while true {
             guard let piece = Socket.receive(from: socket) else { return nil }
             if piece.isEmpty { break }
@@ -78,7 +78,7 @@ struct ClientConnection {
     }
 
     /// Whether the socket is writable, which means that the client has read most of what was sent.
-    var hasRoom: Bool {
+    var isWritable: Bool {
         Poll.events(of: Poll.Source(socket, events: POLLOUT)) != 0
     }
 }

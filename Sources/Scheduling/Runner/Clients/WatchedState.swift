@@ -14,20 +14,20 @@ struct WatchedState: Equatable {
     struct Scope: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]
-        let works: [WorkloadName: PlacedList.Work]
+        let works: [WorkloadName: PlacedWorkloadList.PlacedWorkload]
         @Boxed private(set) var ownStatus: HostStatus
-        let others: [HostPlacer.HostMark]
+        let others: [HostPlacer.HostChangeToken]
         let storedStatuses: [String: HostStatus]?
-        let earlierHosts: EarlierHosts
+        let earlierHosts: PlainTextOrderHosts
         let isHeard: Bool
         let awaitsKeys: Bool
 
-        init(_ placing: Placing, at now: MonotonicTime) {
+        init(_ placing: PlacementContext, at now: MonotonicTime) {
             orders = placing.orders.mapValues(\.bytes)
             formerOrders = placing.formerOrders
             works = placing.works
             ownStatus = placing.placer.hostStatus
-            others = placing.placer.marks(at: now)
+            others = placing.placer.hostChangeTokens(at: now)
             storedStatuses = placing.store?.statuses
             earlierHosts = placing.facts.earlier
             isHeard = placing.isSynced(at: now)

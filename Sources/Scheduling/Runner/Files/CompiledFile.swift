@@ -9,8 +9,8 @@ import Workloads
 
 enum CompiledFile {
     /// Writes the compiled config. Errors are ignored, because mesh-launch falls back to `mesh config compile`.
-    static func keep(_ spec: WorkloadSpec, _ files: ManagedFiles) {
-        let file = files.configuration(spec.workload)
+    static func save(_ spec: WorkloadSpec, _ files: ManagedFiles) {
+        let file = files.configurationPath(spec.workload)
         for name in FileBytes.names(in: files.directory(spec.workload)) where name.hasPrefix("config.yaml.") {
             unlink("\(files.directory(spec.workload))/\(name)")
         }
@@ -19,7 +19,7 @@ enum CompiledFile {
         }
         let bundle =
             FileBytes.read(
-                files.paths.withDomain.trustBundleFile, limit: Limits.trustBundleBytesMaximum,
+                files.paths.withCurrentDomain.trustBundleFile, limit: Limits.trustBundleBytesMaximum,
                 followsLink: false) ?? []
         let kept = files.paths.compiledFile(spec.configuration, in: bundle)
         try? FileBytes.replace(

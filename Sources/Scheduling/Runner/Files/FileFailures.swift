@@ -4,7 +4,7 @@ import Glibc
 import SystemIO
 
 /// Performs a file write, and converts its error into a `RunnerFailure`.
-func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFailure) {
+func withRunnerFailure(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFailure) {
     do { try write() } catch {
         // Name the target instead of the temporary file, which is deleted after a failure, unless opening the temporary file failed.
         let isGone: Bool = error.call != "open" && error.path.hasSuffix(FileBytes.draftSuffix)
@@ -14,7 +14,7 @@ func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFa
 }
 
 /// Creates a directory that only this user can access, including missing parent directories.
-func makeOwnDirectory(_ path: String) throws(RunnerFailure) {
+func makePrivateDirectory(_ path: String) throws(RunnerFailure) {
     do { try Directory.make(path, parentMode: 0o755) } catch {
         throw RunnerFailure("cannot create directory \(error.path)", code: error.code)
     }

@@ -16,12 +16,16 @@ struct HostAgentProcess {
     private var nextCheckAt = MonotonicTime(nanoseconds: 0)
 
     /// Returns when the runner must next wake up to check the agent, because the agent's exit raises no event.
-    func next(at now: MonotonicTime) -> MonotonicTime? { process == nil ? startsAt : now + .seconds(60) }
+    func nextWakeTime(at now: MonotonicTime) -> MonotonicTime? {
+        process == nil ? startsAt : now + .seconds(60)
+    }
 
     /// Reaps the agent if it has exited, and starts it if it is needed.
     ///
     /// - Parameter domain: nil if this host isn't in a domain.
-    mutating func reconcile(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
+    mutating func reconcile(
+        _ own: PlacementContext, _ domain: PlacementContext?, _ launch: Launch, at now: MonotonicTime
+    ) {
         if let running = process, ChildProcess.reapIfEnded(running) != nil {
             process = nil
             startsAt = now + .seconds(5)
@@ -31,24 +35,26 @@ struct HostAgentProcess {
         var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasSites(own)
         if let domain, now >= nextCheckAt {
             nextCheckAt = now + .milliseconds(500)
-            if !domain.placer.others.isEmpty || HostAgentProcess.hasBackups(domain) { isNeeded = true }
+            if !domain.placer.otherHostStatuses.isEmpty || HostAgentProcess.hasBackups(domain) {
+                isNeeded = true
+            }
             if HostAgentProcess.hasSites(domain) { isNeeded = true }
         }
         if isNeeded { process = HostAgentProcess.start(launch) }
     }
 
     /// Kills the agent, which also terminates its jobs.
-    mutating func end() {
+    mutating func stop() {
         if let process { ChildProcess.killAndReap(process) }
         process = nil
         startsAt = nil
     }
 
-    private static func hasBackups(_ placing: Placing) -> Bool {
+    private static func hasBackups(_ placing: PlacementContext) -> Bool {
         placing.works.values.contains { $0.placement.data.backup != nil }
     }
 
-    private static func hasSites(_ placing: Placing) -> Bool {
+    private static func hasSites(_ placing: PlacementContext) -> Bool {
         placing.works.values.contains { !$0.placement.sites.isEmpty || $0.workload == .sites }
     }
 

@@ -16,7 +16,7 @@ import Workloads
 
 struct ManagedFiles {
     /// An instance as the runner loads it from disk at startup.
-    struct Known {
+    struct StoredInstance {
         @Boxed var spec: WorkloadSpec
         var number: UInt32
         var isWanted: Bool
@@ -29,14 +29,14 @@ struct ManagedFiles {
     var number: UInt32 = 0
 
     /// Returns the files of the instance with this number.
-    func at(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
+    func forInstance(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
 
     func directory(_ name: WorkloadName) -> String {
         paths.managedDirectory(name) + (number == 0 ? "" : ".\(UInt64(number) + 1)")
     }
-    func configuration(_ name: WorkloadName) -> String { directory(name) + "/config.yaml" }
-    func launch(_ name: WorkloadName) -> String { directory(name) + "/launch" }
-    func exitNotice(_ name: WorkloadName) -> String { directory(name) + "/exit" }
+    func configurationPath(_ name: WorkloadName) -> String { directory(name) + "/config.yaml" }
+    func launchRecordPath(_ name: WorkloadName) -> String { directory(name) + "/launch" }
+    func exitNoticePath(_ name: WorkloadName) -> String { directory(name) + "/exit" }
 
     /// Saves an instance's spec and config without fsync, because the placer assigns the instance again after a power loss.
     /// Unchanged files aren't rewritten, so that a full disk doesn't prevent an existing instance from running again.
@@ -44,20 +44,21 @@ struct ManagedFiles {
         throws(RunnerFailure)
     {
         let name = spec.workload
-        try makeOwnDirectory(paths.managedDirectory)
-        try makeOwnDirectory("\(paths.managedDirectory)/\(name.namespace)")
-        try makeOwnDirectory(directory(name))
+        try makePrivateDirectory(paths.managedDirectory)
+        try makePrivateDirectory("\(paths.managedDirectory)/\(name.namespace)")
+        try makePrivateDirectory(directory(name))
         let epoch: CBOR = placement.scope == .host ? .null : .unsigned(placement.epoch)
         let content = CBOR.array([
             .bytes(spec.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
         ])
-        try checked(FileBytes.update(directory(name) + "/wish", with: content.encoded(), isDurable: false))
+        try withRunnerFailure(
+            FileBytes.update(directory(name) + "/wish", with: content.encoded(), isDurable: false))
         try saveConfiguration(spec)
     }
 
     func saveConfiguration(_ spec: WorkloadSpec) throws(RunnerFailure) {
-        try checked(
-            FileBytes.update(configuration(spec.workload), with: spec.configuration, isDurable: false))
+        try withRunnerFailure(
+            FileBytes.update(configurationPath(spec.workload), with: spec.configuration, isDurable: false))
     }
 
     func remove(_ name: WorkloadName) {
@@ -68,9 +69,9 @@ struct ManagedFiles {
     }
 
     /// Stores the wait status of a final run; pass nil when a run has started.
-    func note(_ waitStatus: Int32?, of name: WorkloadName) {
+    func recordExitStatus(_ waitStatus: Int32?, of name: WorkloadName) {
         let path = directory(name) + "/end"
-        guard let waitStatus, let boot = ManagedFiles.boot else {
+        guard let waitStatus, let boot = ManagedFiles.bootID else {
             unlink(path)
             return
         }
@@ -79,25 +80,25 @@ struct ManagedFiles {
     }
 
     /// Returns how the instance exited, if it has exited since the host booted.
-    func end(of name: WorkloadName) -> ProcessEnd? {
+    func storedExit(of name: WorkloadName) -> ProcessEnd? {
         let text = FileBytes.read(directory(name) + "/end", limit: 64, followsLink: false).map {
             String(decoding: $0, as: UTF8.self)
         }
         guard let parts = text?.split(separator: " "), parts.count == 2, let status = Int32(parts[0]),
-            String(parts[1]) == ManagedFiles.boot
+            String(parts[1]) == ManagedFiles.bootID
         else { return nil }
         return ProcessEnd(waitStatus: status, said: "")
     }
 
-    private static var boot: String? {
+    private static var bootID: String? {
         FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64).map {
             String(decoding: $0.prefix(36), as: UTF8.self)
         }
     }
 
     /// Loads all stored instances. Unreadable ones are reported and left alone.
-    func load(printError: (String) -> Void) -> [Known] {
-        var found: [Known] = []
+    func load(printError: (String) -> Void) -> [StoredInstance] {
+        var found: [StoredInstance] = []
         for namespace in FileBytes.names(in: paths.managedDirectory) {
             for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
                 let path = "\(paths.managedDirectory)/\(namespace)/\(name)/wish"
@@ -116,12 +117,12 @@ struct ManagedFiles {
         return found
     }
 
-    private static func read(_ path: String) -> Known? {
+    private static func read(_ path: String) -> StoredInstance? {
         guard let bytes = FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)),
             let spec = try? WorkloadSpec(canonical: fields.bytes(0)), let isWanted = fields[1]?.asBool
         else { return nil }
-        var known = Known(spec: spec, number: 0, isWanted: isWanted)
+        var known = StoredInstance(spec: spec, number: 0, isWanted: isWanted)
         guard let version = fields[3]?.asUnsigned else { return known }
         if let epoch = fields[2]?.asUnsigned {
             known.placement = InstanceSupervisor.Placement(.domain, epoch: epoch, version: version)

@@ -35,12 +35,14 @@ struct OrderFiles {
     }
 
     mutating func save(_ bytes: [UInt8], as key: String, isSynced: Bool = true) throws(RunnerFailure) {
-        try makeOwnDirectory(paths.ordersDirectory(scope))
-        try checked(FileBytes.update(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
+        try makePrivateDirectory(paths.ordersDirectory(scope))
+        try withRunnerFailure(FileBytes.update(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
         unsaved[key] = nil
     }
 
-    mutating func saveSoon(_ bytes: [UInt8], as key: String, isSynced: Bool = true, at now: MonotonicTime) {
+    mutating func saveOrScheduleRetry(
+        _ bytes: [UInt8], as key: String, isSynced: Bool = true, at now: MonotonicTime
+    ) {
         do throws(RunnerFailure) { try save(bytes, as: key, isSynced: isSynced) } catch {
             unsaved[key] = bytes
             next = next ?? now + Limits.savingDuration
@@ -57,7 +59,7 @@ struct OrderFiles {
     mutating func retry(at now: MonotonicTime) {
         guard let due = next, due <= now else { return }
         next = nil
-        for (key, bytes) in unsaved { saveSoon(bytes, as: key, at: now) }
+        for (key, bytes) in unsaved { saveOrScheduleRetry(bytes, as: key, at: now) }
     }
 }
 

@@ -12,7 +12,7 @@ extension ProjectIdentity {
         }
         guard saved?.writtenName != writtenName else { return }
         // Errors are ignored, because the deployment order also contains the identity.
-        try? makeOwnDirectory(paths.composeDirectory)
+        try? makePrivateDirectory(paths.composeDirectory)
         try? FileBytes.replace(file, with: item.encoded(), isDurable: false)
     }
 }

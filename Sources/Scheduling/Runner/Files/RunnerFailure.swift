@@ -13,10 +13,10 @@ package struct RunnerFailure: Error, CustomStringConvertible {
 
     /// Creates the error for a system call that failed with the errno `code`.
     init(_ what: String, code: Int32) {
-        self.init("\(what): \(String(cString: strerror(code)))", fix: RunnerFailure.fix(code))
+        self.init("\(what): \(String(cString: strerror(code)))", fix: RunnerFailure.suggestedFix(code))
     }
 
-    private static func fix(_ code: Int32) -> String {
+    private static func suggestedFix(_ code: Int32) -> String {
         switch code {
         case ENOSPC, EDQUOT: "free disk space"
         case EROFS: "make the file system writable, or set MESH_STATE_DIR to another directory"

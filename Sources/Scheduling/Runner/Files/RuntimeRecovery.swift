@@ -20,7 +20,7 @@ final class RuntimeRecovery {
         self.log = log
     }
 
-    var next: MonotonicTime? { MonotonicTime?.earlier(checkAt, restartAt) }
+    var nextDeadline: MonotonicTime? { MonotonicTime?.earlier(checkAt, restartAt) }
 
     /// The delay before a check, which gives a recursive removal time to finish.
     private static let delay: MonotonicTime.Duration = .milliseconds(100)
@@ -52,9 +52,9 @@ final class RuntimeRecovery {
         if launch.holdsLock, access(paths.runnerSocket, F_OK) == 0 { return true }
         do throws(RunnerFailure) {
             if !launch.holdsLock {
-                try makeOwnDirectory(paths.runtime)
-                try makeOwnDirectory(paths.runnerDirectory)
-                guard let lock = try RunnerProgram.lock(paths) else {
+                try makePrivateDirectory(paths.runtime)
+                try makePrivateDirectory(paths.runnerDirectory)
+                guard let lock = try RunnerProgram.acquireLock(paths) else {
                     log("\(paths.runnerDirectory) was removed, and another runner has taken over")
                     return false
                 }

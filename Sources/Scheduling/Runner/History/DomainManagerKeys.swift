@@ -17,7 +17,7 @@ struct DomainManagerKeys {
     private var trust: OrderTrust?
 
     /// The managers' public keys, for which history and alert data is encrypted.
-    var readers: [X25519PublicKey] {
+    var recipientKeys: [X25519PublicKey] {
         (records.values.map(\.sealKey) + (own.map { [$0.seal.publicKey] } ?? []))
             .sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
@@ -25,7 +25,7 @@ struct DomainManagerKeys {
     /// Stores and verifies a manager's record.
     ///
     /// - Returns: the record if it is new and valid.
-    mutating func hear(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
+    mutating func receiveRecord(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
         guard heard[host] != bytes, WorkloadName.isDNSLabel(host),
             heard.values.reduce(bytes.count, { $0 + $1.count }) <= Limits.managerRecordsBytesMaximum
         else { return nil }
@@ -49,7 +49,7 @@ struct DomainManagerKeys {
     /// Applies revocations and new roots to the records, and reloads this host's key.
     ///
     /// - Returns: whether anything has changed.
-    mutating func review(_ placing: Placing) -> Bool {
+    mutating func refreshTrust(_ placing: PlacementContext) -> Bool {
         guard let current = try? placing.trust.current() else { return false }
         let before = records
         let certificate = own?.certificate
@@ -59,7 +59,7 @@ struct DomainManagerKeys {
         if isNew {
             for (host, bytes) in heard { records[host] = verified(bytes, of: host) }
         }
-        own = ownKey(placing.paths.withDomain, current, isKnown: !isNew, at: now)
+        own = ownKey(placing.paths.withCurrentDomain, current, isKnown: !isNew, at: now)
         return records != before || own?.certificate != certificate
     }
 

@@ -48,7 +48,7 @@ final class HistoryFiles {
     /// Returns when pages next have to be saved or shared, or nil if none are pending.
     ///
     /// - Parameter isShared: whether there is a shared store to write to.
-    func next(isShared: Bool) -> MonotonicTime? {
+    func nextDeadline(isShared: Bool) -> MonotonicTime? {
         .earlier(unsaved.isEmpty ? nil : savesAt, unshared.isEmpty || !isShared ? nil : sharesAt)
     }
 
@@ -70,8 +70,8 @@ final class HistoryFiles {
     private func write(_ bytes: [UInt8], as number: Int, in directory: String) -> Bool {
         do throws(RunnerFailure) {
             if !Directory.isPrivate(directory) {
-                try makeOwnDirectory(paths.historyDirectory)
-                try makeOwnDirectory(directory)
+                try makePrivateDirectory(paths.historyDirectory)
+                try makePrivateDirectory(directory)
             }
             return FileBytes.replaceOrOverwrite("\(directory)/\(number)", with: bytes)
         } catch { return false }
@@ -80,31 +80,33 @@ final class HistoryFiles {
     // MARK: Shared store
 
     /// Prepares for a full read of the shared store, by marking all own pages as unshared.
-    func enterStore(at now: MonotonicTime) {
+    func beginStoreSync(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]
         absorbsUntil = now + .seconds(60)
     }
 
-    func hear(
+    func receivePage(
         _ key: String, _ value: [UInt8], as own: String, _ reader: SealKey?, at now: MonotonicTime
     ) {
-        guard let (host, number) = HistoryPage.place(of: key), var page = HistoryPage(canonical: value) else {
+        guard let (host, number) = HistoryPage.hostAndPageNumber(of: key),
+            var page = HistoryPage(canonical: value)
+        else {
             return
         }
-        guard host == own else { return keep(value, as: number, of: host) }
+        guard host == own else { return saveRemotePage(value, as: number, of: host) }
         if page.entries == HistoryPage(journal.pages[number] ?? []).withoutOutputs {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
             // This host was reinstalled or restored from a copy, so the store has entries that its disk lacks.
-            page.open(by: reader)
-            if now < absorbsUntil { journal.absorb(page.entries, of: number) }
+            page.decryptOutputs(by: reader)
+            if now < absorbsUntil { journal.importEntries(page.entries, of: number) }
             unshared.insert(number)
         }
     }
 
-    private func keep(_ bytes: [UInt8], as number: Int, of host: String) {
+    private func saveRemotePage(_ bytes: [UInt8], as number: Int, of host: String) {
         let directory = "\(paths.otherHistoriesDirectory)/\(host)"
         guard HistoryFiles.read("\(directory)/\(number)") != bytes,
             access(directory, F_OK) == 0
@@ -114,7 +116,7 @@ final class HistoryFiles {
     }
 
     /// Marks the pages that contain program output for sharing again, if they were encrypted for a different set of managers.
-    func reseal(for readers: [X25519PublicKey]) {
+    func scheduleReencryption(for readers: [X25519PublicKey]) {
         let hash = HistoryPage.hash(of: readers)
         for (number, entries) in journal.pages
         where sealedFor[number] != hash && entries.contains(where: { !$0.output.isEmpty }) {
@@ -123,12 +125,12 @@ final class HistoryFiles {
     }
 
     /// Writes unshared pages to the shared store, a few at a time so that they don't delay deployment orders and heartbeats.
-    func share(by placing: Placing, for readers: [X25519PublicKey], at now: MonotonicTime) {
+    func publishPages(by placing: PlacementContext, for readers: [X25519PublicKey], at now: MonotonicTime) {
         guard !unshared.isEmpty, sharesAt <= now else { return }
         sharesAt = now + .milliseconds(250)
         for number in unshared.sorted().prefix(4) {
             let page = HistoryPage(journal.pages[number] ?? [])
-                .shared(by: writer, for: readers, seed: Sealer.random())
+                .published(by: writer, for: readers, seed: Sealer.random())
             placing.store?.write(HistoryPage.key(of: placing.host, number), page.encoded())
             sealedFor[number] = page.readers
             unshared.remove(number)

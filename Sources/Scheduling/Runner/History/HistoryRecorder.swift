@@ -20,7 +20,7 @@ final class HistoryRecorder {
     private var unhealthy: Set<pid_t> = []
     /// The number of recorded exits of each program of a multi-program launcher.
     private var programEnds: [pid_t: [String: UInt64]] = [:]
-    private var setbacks: Set<Setback> = []
+    private var setbacks: Set<DeploymentSetback> = []
     private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
     /// Hosts that this host has recorded as lost.
     private var lost: Set<String> = []
@@ -32,7 +32,7 @@ final class HistoryRecorder {
         let former = FileBytes.read(paths.historyDirectory + "/boot", limit: 64, followsLink: false)
         hasBooted = former != nil && former != boot
         if former != boot {
-            try? makeOwnDirectory(paths.historyDirectory)
+            try? makePrivateDirectory(paths.historyDirectory)
             try? FileBytes.replace(paths.historyDirectory + "/boot", with: boot ?? [], isDurable: false)
         }
         guard hasBooted || files.journal.pages.isEmpty else { return }
@@ -93,7 +93,7 @@ final class HistoryRecorder {
             record(.end, slot, "ended with \(end.summary) because \(why)", details: details)
             return nil
         }
-        var (text, output) = (end.sentence, end.isClean ? "" : said)
+        var (text, output) = (end.historyText, end.isClean ? "" : said)
         if case .notStarted(let why) = end { output = why }
         if case .exceeded = end { output = "" }
         if let answer = entry.endsUnhealthy {
@@ -126,11 +126,11 @@ final class HistoryRecorder {
     }
 
     /// Records that an instance has moved to this host.
-    func recordArrival(of slot: Slot, _ placing: Placing, at now: MonotonicTime) {
+    func recordArrival(of slot: Slot, _ placing: PlacementContext, at now: MonotonicTime) {
         let placer = placing.placer
-        let holders = placer.others.filter { $0.assignments[slot] != nil }
+        let holders = placer.otherHostStatuses.filter { $0.assignments[slot] != nil }
         guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.placement.count != .eachHost,
-            placing.works[slot.workload]?.home.isEmpty == true,
+            placing.works[slot.workload]?.homeHost.isEmpty == true,
             let former = holders.max(by: {
                 $0.assignments[slot]?.epoch ?? 0 < $1.assignments[slot]?.epoch ?? 0
             })
@@ -155,7 +155,8 @@ final class HistoryRecorder {
     }
 
     /// Passes a deployment order from `mesh` to `placing`, and records the change or its rejection in the history.
-    func acceptRecording(_ bytes: [UInt8], _ placing: Placing, own: Placing) throws(RunnerFailure)
+    func acceptAndRecord(_ bytes: [UInt8], _ placing: PlacementContext, own: PlacementContext)
+        throws(RunnerFailure)
         -> PlacementOrder
     {
         let given = PlacementOrder(accepted: bytes)
@@ -196,7 +197,9 @@ final class HistoryRecorder {
     func recordHealth(_ supervisor: InstanceSupervisor) {
         var unhealthy: Set<pid_t> = []
         for entry in supervisor.kept.values where !entry.watches.isEmpty {
-            guard case .running(let process, _) = entry.phase, let health = entry.standing else { continue }
+            guard case .running(let process, _) = entry.phase, let health = entry.overallHealth else {
+                continue
+            }
             let was = self.unhealthy.contains(process)
             if health.state == .unhealthy || was && health.state == .starting { unhealthy.insert(process) }
             if health.state == .unhealthy, !was {
@@ -209,7 +212,7 @@ final class HistoryRecorder {
 
     /// Records the exits of individual programs, which a multi-program launcher restarts itself.
     func recordPrograms(
-        _ supervisor: InstanceSupervisor, _ instances: InstanceSearch,
+        _ supervisor: InstanceSupervisor, _ instances: InstanceLocator,
         onExit: (InstanceSupervisor.Kept, String) -> Void
     ) {
         var all: [pid_t: [String: UInt64]] = [:]
@@ -264,7 +267,7 @@ final class HistoryRecorder {
 
     // MARK: Placement events
 
-    func recordSetbacks(_ own: Placing, _ placing: Placing?) {
+    func recordSetbacks(_ own: PlacementContext, _ placing: PlacementContext?) {
         let all = Set(own.facts.setbacks + (placing?.facts.setbacks ?? []))
         for setback in all.subtracting(setbacks) {
             let (text, output): (String, String) =
@@ -278,14 +281,15 @@ final class HistoryRecorder {
                 case .orphaned: ("was deployed by a host that has been removed", "")
                 case .undone: ("the last change from a removed host was reverted", "")
                 }
-            record(setback.hasReplaced ? .change : .refusal, Slot(setback.workload), text, output: output)
+            record(
+                setback.wasOrderReplaced ? .change : .refusal, Slot(setback.workload), text, output: output)
         }
         setbacks = all
     }
 
     /// Records why this host refuses workloads. An unmet requirement counts only if no other host accepts the
     /// workload.
-    func recordRefusals(_ own: Placing, _ placing: Placing?) {
+    func recordRefusals(_ own: PlacementContext, _ placing: PlacementContext?) {
         var all: [WorkloadName: HostStatus.Refusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
             for (name, refusal) in placing.placer.hostStatus.refusals
@@ -311,7 +315,7 @@ final class HistoryRecorder {
 
     /// Records lost and recovered hosts. To avoid duplicates, a loss is recorded only by the first host by name among the live
     /// hosts that keep a history.
-    func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: Placing) {
+    func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: PlacementContext) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)
             if view.living[host] != nil {
@@ -336,7 +340,7 @@ extension ProcessEnd {
         if case .exited(let code, _) = self { "exit code \(code)" } else { text }
     }
 
-    fileprivate var sentence: String {
+    fileprivate var historyText: String {
         switch self {
         case .expired: "was stopped at its deadline"
         case .exited, .killed, .lost: "ended with \(summary)"

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 final class HostMonitor {
-    private let instances: InstanceSearch
+    private let instances: InstanceLocator
     let history: HistoryRecorder
     let alerts: AlertDispatcher
     private let files: HistoryFiles
@@ -17,7 +17,7 @@ final class HostMonitor {
     private var readers: [X25519PublicKey] = []
     private var polledAt: MonotonicTime?
 
-    init(host: String, launch: Launch, poller: EventPoller, instances: InstanceSearch) {
+    init(host: String, launch: Launch, poller: EventPoller, instances: InstanceLocator) {
         self.instances = instances
         let paths: MeshPaths = launch.files.paths
         files = HistoryFiles(paths)
@@ -33,37 +33,43 @@ final class HostMonitor {
         guard let entry,
             let text = history.recordExit(end, of: entry, said: said, isShuttingDown: isShuttingDown)
         else { return }
-        troubles.services.ended(entry, end, text, at: MonotonicTime.current())
+        troubles.services.recordExit(entry, end, text, at: MonotonicTime.current())
     }
 
     /// Raises an alert for a job that the run ledger lists as failed.
     func reportFailedRun(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, at now: MonotonicTime) {
-        troubles.services.ended(entry, end, "ended with \(end.text)", at: now)
+        troubles.services.recordExit(entry, end, "ended with \(end.text)", at: now)
     }
 
-    func next(_ placing: Placing?, isQuiescent: Bool, at now: MonotonicTime) -> MonotonicTime? {
-        let next = files.next(isShared: placing?.isSynced(at: now) == true)
-        return .earlier(.earlier(next, nextPoll(placing, isQuiescent: isQuiescent, at: now)), alerts.next)
+    func nextDeadline(_ placing: PlacementContext?, isQuiescent: Bool, at now: MonotonicTime)
+        -> MonotonicTime?
+    {
+        let next = files.nextDeadline(isShared: placing?.isSynced(at: now) == true)
+        return .earlier(
+            .earlier(next, nextPoll(placing, isQuiescent: isQuiescent, at: now)), alerts.nextDeadline)
     }
 
-    private func nextPoll(_ placing: Placing?, isQuiescent: Bool, at now: MonotonicTime) -> MonotonicTime {
-        let isWatchful: Bool = placing == nil ? alerts.isOn : !isQuiescent
+    private func nextPoll(_ placing: PlacementContext?, isQuiescent: Bool, at now: MonotonicTime)
+        -> MonotonicTime
+    {
+        let isWatchful: Bool = placing == nil ? alerts.hasReceivers : !isQuiescent
         return polledAt.map { $0 + Limits.troubleDuration * (isWatchful ? 1 : 5) } ?? now
     }
 
     func update(
-        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, isQuiescent: Bool,
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
+        isQuiescent: Bool,
         isDismissed: Bool, at now: MonotonicTime
     ) {
         let isNew = alerts.readSettings()
         if isNew { history.recordSettings(alerts.receivers) }
         if isNew || nextPoll(placing, isQuiescent: isQuiescent, at: now) <= now {
-            survey(supervisor, own, placing, at: now)
+            pollConditions(supervisor, own, placing, at: now)
         }
         history.recordHealth(supervisor)
         history.recordRefusedCalls()
         history.recordSetbacks(own, placing)
-        troubles.services.review(supervisor, at: now)
+        troubles.services.updateHealth(supervisor, at: now)
         files.save(at: now)
         if let placing { processDomainUpdates(placing, at: now) }
         if isDismissed {
@@ -74,29 +80,29 @@ final class HostMonitor {
         }
         files.save(at: now)
         guard let placing, placing.isSynced(at: now) else { return }
-        if readers != managers.readers {
-            readers = managers.readers
-            files.reseal(for: readers)
-            alerts.markUnshared()
+        if readers != managers.recipientKeys {
+            readers = managers.recipientKeys
+            files.scheduleReencryption(for: readers)
+            alerts.markNeedsPublishing()
         }
-        files.share(by: placing, for: readers, at: now)
-        alerts.share(placing, managers)
+        files.publishPages(by: placing, for: readers, at: now)
+        alerts.publishManagerRecord(placing, managers)
     }
 
-    private func processDomainUpdates(_ placing: Placing, at now: MonotonicTime) {
+    private func processDomainUpdates(_ placing: PlacementContext, at now: MonotonicTime) {
         if placing.reports.hasEntered {
             placing.reports.hasEntered = false
-            files.enterStore(at: now)
+            files.beginStoreSync(at: now)
             readers = []
-            alerts.markUnshared()
+            alerts.markNeedsPublishing()
             refreshManagers(placing)
         }
         for (key, value) in placing.reports.takeInbox() {
             if key.hasPrefix(HistoryPage.keyPrefix) {
-                files.hear(key, value, as: placing.host, managers.own?.seal, at: now)
+                files.receivePage(key, value, as: placing.host, managers.own?.seal, at: now)
             } else if case let host = String(key.dropFirst(ManagerRecord.keyPrefix.count)),
                 host != placing.host,
-                let record = managers.hear(value, of: host), let key = managers.own
+                let record = managers.receiveRecord(value, of: host), let key = managers.own
             {
                 alerts.merge(record, key)
             }
@@ -104,13 +110,14 @@ final class HostMonitor {
     }
 
     /// Polls the conditions that are read from files, or that change with time alone.
-    private func survey(
-        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
+    private func pollConditions(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
+        at now: MonotonicTime
     ) {
         polledAt = now
         refreshManagers(placing)
         let host: String = (placing ?? own).host
-        for (trouble, isOver) in troubles.look(as: host, [own, placing].compactMap { $0 }, at: now) {
+        for (trouble, isOver) in troubles.detectChanges(as: host, [own, placing].compactMap { $0 }, at: now) {
             let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"
             let name = trouble.workload == nil ? "" : trouble.name
             files.add(
@@ -118,18 +125,18 @@ final class HostMonitor {
                     .trouble, name, text, details: ["trouble": trouble.kind.rawValue], at: WallTime.current())
             )
         }
-        history.recordPrograms(supervisor, instances) { troubles.services.programEnded($0, $1, at: now) }
+        history.recordPrograms(supervisor, instances) { troubles.services.recordProgramExit($0, $1, at: now) }
         history.recordRefusals(own, placing)
     }
 
-    private func refreshManagers(_ placing: Placing?) {
+    private func refreshManagers(_ placing: PlacementContext?) {
         guard let placing else {
             managers = DomainManagerKeys()
             return
         }
-        guard managers.review(placing), let key = managers.own else { return }
+        guard managers.refreshTrust(placing), let key = managers.own else { return }
         for record in managers.records.values { alerts.merge(record, key) }
-        alerts.markUnshared()
+        alerts.markNeedsPublishing()
     }
 }
 

@@ -30,7 +30,7 @@ final class ImagePrefetcher {
     ///
     /// - Parameter changed: the workloads with new deployment orders.
     func updateMissingImages(
-        of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: Placing
+        of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: PlacementContext
     ) {
         for name in changed.union(placing.facts.unprepared) {
             let spec = placing.order(of: name)?.spec
@@ -41,20 +41,20 @@ final class ImagePrefetcher {
             }
             let isMissing =
                 isReplacing
-                && spec.map { $0.obstacleOfPlatform == nil && !missingImages(of: $0).isEmpty } == true
+                && spec.map { $0.platformMismatchReason == nil && !missingImages(of: $0).isEmpty } == true
             guard isMissing != placing.facts.unprepared.contains(name) else { continue }
             if isMissing {
                 placing.facts.unprepared.insert(name)
             } else {
                 placing.facts.unprepared.remove(name)
             }
-            if !isMissing, let spec { placing.facts.obstacles[name] = placing.obstacle(to: spec) }
+            if !isMissing, let spec { placing.facts.obstacles[name] = placing.ineligibilityReason(to: spec) }
             placing.isOutdated = true
         }
         fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
     }
 
-    func fetchImages(_ placing: Placing, at now: MonotonicTime) {
+    func fetchImages(_ placing: PlacementContext, at now: MonotonicTime) {
         for name in placing.facts.unprepared {
             var fetch = fetches[name] ?? ImageFetch()
             if fetch.failures >= Limits.failuresBeforeMove {
@@ -68,7 +68,7 @@ final class ImagePrefetcher {
             }
             let words = ["image", "pull"] + missingImages(of: spec)
             if !isLeaving,
-                let process = launch.runGroup(
+                let process = launch.runInProcessGroup(
                     mesh: words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
             {
                 fetch.process = process
@@ -109,7 +109,7 @@ extension WorkloadSpec {
     }
 
     /// The reason why this host's CPU architecture can't run one of the spec's images, or nil if it can run all.
-    var obstacleOfPlatform: String? {
+    var platformMismatchReason: String? {
         let own: String = ImageArchitecture.own
         for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
         where !origin.hasOtherImage(for: own) && !ImageArchitecture.canRun(origin.architecture) {

@@ -25,14 +25,14 @@ struct Launch {
     func start(_ spec: WorkloadSpec, isPlaced: Bool, hasOthers: Bool = false) throws(RunnerFailure) -> pid_t {
         let name = spec.workload
         try files.saveConfiguration(spec)
-        let output = Output.open(in: files.directory(name))
+        let output = LaunchOutput.open(in: files.directory(name))
         guard output >= 0 else { throw RunnerFailure("cannot open the workload's output file", code: errno) }
         defer { close(output) }
         let logged =
             (spec.keepsLog ? ["--log", "file"] : []) + (isPlaced ? ["--name", "\(name)"] : [])
             + (hasOthers ? ["--join"] : [])
         let arguments = CStrings(
-            [program, "--config", files.configuration(name), "--keep-changes"] + logged)
+            [program, "--config", files.configurationPath(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
         let range = spec.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
         let merged: [String] = Launch.merged([
@@ -43,22 +43,25 @@ struct Launch {
             arguments.free()
             variables.free()
         }
-        let child: pid_t? = platform.start(.launch(spec, variables: merged, record: files.launch(name))) {
-            become(spec, output, arguments, variables)
+        let child: pid_t? = platform.start(
+            .launch(spec, variables: merged, record: files.launchRecordPath(name))
+        ) {
+            execute(spec, output, arguments, variables)
         }
         guard let child else { throw RunnerFailure("cannot start mesh-launch", code: errno) }
         return child
     }
 
-    private func become(_ spec: WorkloadSpec, _ output: Int32, _ arguments: CStrings, _ variables: CStrings)
+    private func execute(_ spec: WorkloadSpec, _ output: Int32, _ arguments: CStrings, _ variables: CStrings)
         -> Never
     {
         setsid()
         dup2(open("/dev/null", O_RDONLY), 0)
         dup2(output, 1)
         dup2(output, 2)
-        guard let record = LaunchRecord(of: getpid()), record.write(to: files.launch(spec.workload)) else {
-            Launch.give("cannot record the process ID: \(String(cString: strerror(errno)))")
+        guard let record = LaunchRecord(of: getpid()), record.write(to: files.launchRecordPath(spec.workload))
+        else {
+            Launch.exitWithError("cannot record the process ID: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
         // Fall back to `/` if the workload doesn't depend on its directory, because the user may have renamed that directory
@@ -67,14 +70,15 @@ struct Launch {
             chdir(spec.directory) == 0
                 || spec.decodedConfiguration?.dependsOnWorkingDirectory == false && chdir("/") == 0
         else {
-            Launch.give("cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
+            Launch.exitWithError(
+                "cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {
             try PreparationRun(preparation: spec.preparation, variables: variables).run()
-        } catch { Launch.give(error.description) }
+        } catch { Launch.exitWithError(error.description) }
         ChildProcess.resetSignals()
         execve(program, arguments.pointers, variables.pointers)
-        Launch.give("cannot execute \(program): \(String(cString: strerror(errno)))")
+        Launch.exitWithError("cannot execute \(program): \(String(cString: strerror(errno)))")
     }
 
     /// Returns the instance's zero-based number. The directories of further instances have a suffix that starts at `.2`.
@@ -87,7 +91,7 @@ struct Launch {
 
     /// Discards an instance's changes to its image's files. `mesh` sets aside the volumes that the image declares, and removes
     /// the rest (`OrphanedChanges`).
-    func forgetChanges(of name: WorkloadName) {
+    func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"
         let left =
@@ -96,35 +100,35 @@ struct Launch {
         guard rename(directory, "\(paths.imageChangesDirectory)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         // The cleanup runs detached, because no process waits for it.
-        ChildProcess.forkDetached { become(mesh: [MeshPaths.orphanedChangesSubcommand], with: places) }
+        ChildProcess.forkDetached { execute(mesh: [MeshPaths.orphanedChangesSubcommand], with: places) }
     }
 
     /// Starts one of `mesh`'s commands, whose errors go to the runner's log.
     func run(mesh words: [String], with variables: [String], parentDeathSignal: Int32? = nil) -> pid_t? {
         platform.start(.command(words, variables: variables, parentDeathSignal: parentDeathSignal)) {
-            become(mesh: words, with: variables)
+            execute(mesh: words, with: variables)
         }
     }
 
     /// Like `run(mesh:with:)`, but in a new process group, so that a signal to the group also reaches the tools that the command runs.
-    func runGroup(mesh words: [String], with variables: [String]) -> pid_t? {
+    func runInProcessGroup(mesh words: [String], with variables: [String]) -> pid_t? {
         let process: pid_t? = platform.start(.command(words, variables: variables, parentDeathSignal: nil)) {
             setpgid(0, 0)
-            become(mesh: words, with: variables)
+            execute(mesh: words, with: variables)
         }
         // Also set the group in the parent, because a signal may be sent before the child has run.
         if let process { setpgid(process, process) }
         return process
     }
 
-    private func become(mesh words: [String], with variables: [String]) -> Never {
+    private func execute(mesh words: [String], with variables: [String]) -> Never {
         let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
         ChildProcess.execute(
             [String(mesh)] + words, environment: CStrings(Launch.merged([environment, variables])).pointers)
     }
 
     /// Writes the reason to stderr and exits with status 125. Called in the forked child before it has executed mesh-launch.
-    private static func give(_ why: String) -> Never {
+    private static func exitWithError(_ why: String) -> Never {
         let line = Array("mesh-runner: \(why)\n".utf8)
         _ = write(2, line, line.count)
         _exit(125)
@@ -151,9 +155,9 @@ struct Launch {
     }
 
     /// Returns a `Launch` for the instance with this number.
-    func at(_ number: UInt32) -> Launch {
+    func forInstance(_ number: UInt32) -> Launch {
         Launch(
-            files: files.at(number), program: program, environment: environment, lock: lock,
+            files: files.forInstance(number), program: program, environment: environment, lock: lock,
             platform: platform)
     }
 }

@@ -11,7 +11,7 @@ enum LaunchEnvironment {
         "HOME", "USER", "LOGNAME", "SHELL", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
     ]
 
-    static func own() -> [String] {
+    static func inheritedVariables() -> [String] {
         // `MESH_ENVIRONMENT` lists further variables, which a launcher passes on to its sidecar.
         let more: [Substring] =
             getenv("MESH_ENVIRONMENT").map { String(cString: $0).split(separator: ",") } ?? []

@@ -32,7 +32,7 @@ package struct LaunchRecord: Equatable {
         begun = String(decoding: fields[19] + [UInt8(ascii: " ")] + boot.prefix(36), as: UTF8.self)
     }
 
-    var start: MonotonicTime {
+    var startTime: MonotonicTime {
         let ticks: UInt64 = UInt64(begun.prefix { $0 != " " }) ?? 0
         return MonotonicTime(nanoseconds: ticks * (1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))))
     }

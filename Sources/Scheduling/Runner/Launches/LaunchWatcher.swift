@@ -25,21 +25,21 @@ final class LaunchWatcher {
         self.poller = poller
     }
 
-    var next: MonotonicTime? { draining.values.compactMap(\.next).min() }
+    var nextDeadline: MonotonicTime? { draining.values.compactMap(\.nextDeadline).min() }
 
     /// Creates a new FIFO for the exit notice, because the instance's previous launcher may still have the old one open.
     ///
     /// - Returns: the environment variable for the launcher. Empty if the FIFO can't be created; the successor then waits for the
     ///   launcher's exit.
     func makeExitNotice(for slot: Slot) -> [String] {
-        let path: String = files.at(slot.number).exitNotice(slot.workload)
+        let path: String = files.forInstance(slot.number).exitNoticePath(slot.workload)
         unlink(path)
         return mkfifo(path, 0o600) == 0 ? ["\(ExitNotice.variableName)=\(path)"] : []
     }
 
     func watchLaunch(_ slot: Slot, process: pid_t, pidfd: Int32) {
         poller.watch(pidfd, as: .launch(slot, process: process, pidfd: pidfd))
-        let path: String = files.at(slot.number).exitNotice(slot.workload)
+        let path: String = files.forInstance(slot.number).exitNoticePath(slot.workload)
         let fifo: Int32 = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
         if fifo >= 0 { exitNotices[process] = (fifo, poller.watch(fifo, as: .exitNotice(process: process))) }
     }
@@ -65,8 +65,8 @@ final class LaunchWatcher {
             let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {
                 $0.isWanted && $0.placement.version == launch.version
             }
-            if !isCurrent || isShuttingDown { draining[process]?.stop(at: now) }
-            guard let signal = draining[process]?.signal(at: now) else { continue }
+            if !isCurrent || isShuttingDown { draining[process]?.startStopTimeout(at: now) }
+            guard let signal = draining[process]?.takeDueSignal(at: now) else { continue }
             kill(process, signal == .giveUp ? SIGTERM : SIGKILL)
         }
     }
@@ -88,7 +88,7 @@ final class LaunchWatcher {
             var launch = DrainingLaunch(
                 of: slot.workload, version: entry.placement.version, waitStatus: notice.waitStatus,
                 stopTimeout: entry.spec.stopTimeout)
-            if case .ending(_, _, let killAt?) = entry.phase { launch.limit(to: killAt) }
+            if case .ending(_, _, let killAt?) = entry.phase { launch.setDeadline(to: killAt) }
             draining[process] = launch
             guard !entry.phase.isEnding || staysUp(slot.workload) else { return nil }
             poller.replace(token, with: .drainingLaunch(process: process, pidfd: pidfd))

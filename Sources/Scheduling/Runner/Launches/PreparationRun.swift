@@ -19,7 +19,7 @@ struct PreparationRun {
             }
             account = (entry.pointee.pw_uid, entry.pointee.pw_gid)
         }
-        for directory in preparation.directories { try make(directory, account) }
+        for directory in preparation.directories { try createDirectory(directory, account) }
         if let mask = preparation.umask { umask(mode_t(mask)) }
         for limit in preparation.limits {
             var value = rlimit(rlim_cur: rlim_t(limit.soft), rlim_max: rlim_t(limit.hard))
@@ -40,16 +40,18 @@ struct PreparationRun {
         if let directory = preparation.pidFile.map(Directory.parent(of:)),
             directory.hasPrefix("/run/") || directory.hasPrefix("/var/run/")
         {
-            try? make(PreLaunchSetup.Directory(path: directory, mode: 0o755), account)
+            try? createDirectory(PreLaunchSetup.Directory(path: directory, mode: 0o755), account)
         }
-        if !preparation.laterSteps.isEmpty { runLater(account) }
+        if !preparation.laterSteps.isEmpty { runPostStartSteps(account) }
     }
 
     /// Runs the post-start steps in a detached process, because they wait for the program that the calling process goes on to launch.
-    private func runLater(_ account: (user: uid_t, group: gid_t)?) {
+    private func runPostStartSteps(_ account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {
-            while kill(launcher, 0) == 0, !PreparationRun.hasBegun(below: launcher) { usleep(20_000) }
+            while kill(launcher, 0) == 0, !PreparationRun.hasProgramStarted(below: launcher) {
+                usleep(20_000)
+            }
             for step in preparation.laterSteps {
                 do throws(RunnerFailure) { try run(step, account) } catch {
                     let line = Array("mesh-runner: \(error)\n".utf8)
@@ -66,10 +68,10 @@ struct PreparationRun {
 
     /// Returns whether a launcher's program has started: whether its init (a fork of the launcher) has a child that has executed
     /// a program.
-    static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
+    static func hasProgramStarted(below process: pid_t, isLauncher: Bool = true) -> Bool {
         children(of: process).contains { child, name in
             name == "mesh-launch" || isLauncher && name == "init"
-                ? hasBegun(below: child, isLauncher: false)
+                ? hasProgramStarted(below: child, isLauncher: false)
                 : !isLauncher && !before.contains(name) && (name != "init" || hasExecuted(child))
         }
     }
@@ -82,7 +84,7 @@ struct PreparationRun {
     }
 
     /// Returns whether a program that had started has exited, so that its launcher is only cleaning up.
-    static func hasEnded(below launcher: pid_t) -> Bool {
+    static func hasProgramExited(below launcher: pid_t) -> Bool {
         !children(of: launcher).contains { child, name in
             (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty
         }
@@ -98,7 +100,7 @@ struct PreparationRun {
         }
     }
 
-    private func make(
+    private func createDirectory(
         _ directory: PreLaunchSetup.Directory, _ account: (user: uid_t, group: gid_t)?
     ) throws(RunnerFailure) {
         var path = ""
@@ -107,7 +109,7 @@ struct PreparationRun {
             path += "/" + part
             let isLast = index == parts.count - 1
             guard mkdir(path, 0o755) < 0 else {
-                if isLast { give(path, directory.mode, account) }
+                if isLast { setOwnerAndMode(path, directory.mode, account) }
                 continue
             }
             let code = errno
@@ -118,7 +120,7 @@ struct PreparationRun {
     }
 
     /// Sets a directory's owner and mode. Call this only for a newly created directory, so that no other user's files change owner.
-    private func give(_ path: String, _ mode: UInt32, _ account: (user: uid_t, group: gid_t)?) {
+    private func setOwnerAndMode(_ path: String, _ mode: UInt32, _ account: (user: uid_t, group: gid_t)?) {
         if let account { lchown(path, account.user, account.group) }
         chmod(path, mode_t(mode))
     }

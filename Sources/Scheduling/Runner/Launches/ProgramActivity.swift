@@ -16,7 +16,7 @@ struct ProgramActivity {
     private var count: Int = 0
 
     /// Whether the program is exiting, or has used little CPU time so far and is waiting for a CPU or a disk.
-    var isUndecided: Bool { isEnding || isRunnable && ticks < ProgramActivity.provingTicks }
+    var mayStillFailAtStartup: Bool { isEnding || isRunnable && ticks < ProgramActivity.provingTicks }
 
     init(below launcher: pid_t) {
         for (child, name) in PreparationRun.children(of: launcher)

@@ -13,15 +13,16 @@ extension Runner {
     ///
     /// - Returns: true if this is a rollback, and the predecessor was moved back into its slot.
     func vacateSlot(
-        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
+        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
+        _ placing: PlacementContext,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
         guard slot.number == 0, let entry = supervisor.kept[slot], entry.placement.scope == placement.scope,
-            let spare = supervisor.freeExtra(of: slot.workload)
+            let spare = supervisor.freeExtraSlot(of: slot.workload)
         else { return false }
         guard let predecessor = supervisor.predecessor(of: slot.workload) else {
-            if entry.isRunning, entry.isReady, entry.standing?.state != .unhealthy,
-                placing.placer.hasRoomBeside(slot.workload), mayRun(spec, beside: entry.spec),
+            if entry.isRunning, entry.isReady, entry.overallHealth?.state != .unhealthy,
+                placing.placer.hasRoomForOverlap(slot.workload), mayRun(spec, beside: entry.spec),
                 move(slot, to: spare)
             {
                 log("\(slot) keeps serving while the new version starts")
@@ -60,7 +61,9 @@ extension Runner {
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),
-            rename(files.at(slot.number).directory(name), files.at(other.number).directory(name)) == 0
+            rename(
+                files.forInstance(slot.number).directory(name),
+                files.forInstance(other.number).directory(name)) == 0
         else { return false }
         let changes = files.paths.managedChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")

@@ -17,7 +17,7 @@ extension Runner {
             let isWithoutOrder =
                 known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
             if isWithoutOrder, restored.insert(name).inserted {
-                own.restore(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
+                own.createLocalOrder(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
                 adopt(known, by: placement)
@@ -25,26 +25,26 @@ extension Runner {
             }
             let placement = InstanceSupervisor.Placement(
                 .host, epoch: 1, version: known.spec.version(turn: 0))
-            try? files.at(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
+            try? files.forInstance(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
             adopt(known, by: placement)
         }
-        guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
+        guard own.works[WorkloadName.domainStore]?.shouldRun == true else { return }
         strandedChanges.load(supervisor)
-        do throws(RunnerFailure) { placing = try Placing(domain: files.paths, log: log) } catch {
+        do throws(RunnerFailure) { placing = try PlacementContext(domain: files.paths, log: log) } catch {
             log("\(error)")
         }
     }
 
-    private func adopt(_ known: ManagedFiles.Known, by placement: InstanceSupervisor.Placement) {
+    private func adopt(_ known: ManagedFiles.StoredInstance, by placement: InstanceSupervisor.Placement) {
         let name = Slot(known.spec.workload, known.number)
-        let files = files.at(known.number)
-        let record = LaunchRecord.running(by: files.launch(name.workload))
+        let files = files.forInstance(known.number)
+        let record = LaunchRecord.running(by: files.launchRecordPath(name.workload))
         let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
         let process = pidfd >= 0 ? record?.process : nil
         if let process { launchWatcher.watchLaunch(name, process: process, pidfd: pidfd) }
-        if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
+        if process != nil { volumeUses.recordUse(known.spec.volumes, at: WallTime.current()) }
         if process == nil { history.recordLoss(of: name) }
-        let end = process == nil ? files.end(of: name.workload) : nil
+        let end = process == nil ? files.storedExit(of: name.workload) : nil
         // Don't restart instances that the domain had placed here, because another host may be running them by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
@@ -52,13 +52,13 @@ extension Runner {
             return files.remove(name.workload)
         }
         execute(
-            supervisor.recall(
+            supervisor.adopt(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
-                since: process == nil ? nil : record?.start, end: end, at: MonotonicTime.current()))
-        schedule(known.spec, since: files.time(of: name.workload))
+                since: process == nil ? nil : record?.startTime, end: end, at: MonotonicTime.current()))
+        schedule(known.spec, since: files.scheduleTime(of: name.workload))
     }
 
-    func execute(_ orders: [InstanceSupervisor.Order]) {
+    func execute(_ orders: [InstanceSupervisor.Action]) {
         for order in orders {
             switch order {
             case .start(let name): start(name)
@@ -67,18 +67,19 @@ extension Runner {
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
             case .remove(let name):
-                files.at(name.number).remove(name.workload)
-                launch.at(name.number).forgetChanges(of: name.workload)
+                files.forInstance(name.number).remove(name.workload)
+                launch.forInstance(name.number).discardImageChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if supervisor.instances(of: name.workload).isEmpty {
                     admission.finishRemoval(of: name.workload, own, placing)
-                    timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
+                    timetable.setSchedule(
+                        Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
                 }
             case .check(let name, let process, let question):
                 startCheck(ActiveChecks.Key(slot: name, question: question), process)
             case .abandonCheck(let name, let question):
                 checks.remove(ActiveChecks.Key(slot: name, question: question))
-            case .tell(_, let process, let isReady): instances.tell(process, isReady: isReady)
+            case .tell(_, let process, let isReady): instances.reportReadiness(process, isReady: isReady)
             case .end(let name, let process, let program):
                 programStops.stop(program, of: name, process, supervisor)
             }
@@ -95,14 +96,16 @@ extension Runner {
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
             if name.workload == WorkloadName.domainStore { try relay.prepareStoreStart() }
-            if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
+            if entry.isExtraInstance {
+                try files.forInstance(name.number).save(spec, isWanted: true, by: entry.placement)
+            }
             spec.environment +=
                 try leases.prepareLaunch(of: name, placing) + launchVariables(of: entry)
                 + launchWatcher.makeExitNotice(for: name)
             recordRunStart(of: entry)
-            files.at(name.number).note(nil, of: name.workload)
+            files.forInstance(name.number).recordExitStatus(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
-            let process = try launch.at(name.number).start(
+            let process = try launch.forInstance(name.number).start(
                 spec, isPlaced: entry.placement.scope == .domain,
                 hasOthers: others.contains { $0.phase.process != nil }
                     || launchWatcher.mayHaveOrphan(of: name.workload, at: MonotonicTime.current()))
@@ -113,15 +116,15 @@ extension Runner {
                 throw failure
             }
             history.recordStart(of: entry)
-            supervisor.started(name, process: process, at: MonotonicTime.current())
-            volumeUses.note(spec.volumes, at: WallTime.current())
+            supervisor.recordStart(name, process: process, at: MonotonicTime.current())
+            volumeUses.recordUse(spec.volumes, at: WallTime.current())
             launchWatcher.watchLaunch(name, process: process, pidfd: pidfd)
         } catch {
             log("\(name): \(error)")
             monitor.recordExit(
                 .notStarted(error.description), of: supervisor.kept[name], isShuttingDown: shutdown.isActive)
             recordRunExit(.notStarted(error.description), of: name)
-            execute(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
+            execute(supervisor.recordExit(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
 
@@ -131,7 +134,7 @@ extension Runner {
         programStops.removeAll(of: process)
         reloads.remove(name)
         instances.forget(process)
-        volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
+        volumeUses.recordUse(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         supervisor.begun[process] = nil
         admission.enqueueExamination(of: supervisor.kept[name], .use)
         // The wait fails for a launcher started by a previous runner, because it isn't a child of this process.
@@ -141,17 +144,17 @@ extension Runner {
         if !isChild || ProcessEnd(waitStatus: status, said: "") == .killed(signal: SIGKILL) {
             launchWatcher.noteKilledLauncher(of: name.workload, at: MonotonicTime.current())
         }
-        let said = Output.lastOutput(of: name.workload, files.at(name.number))
+        let said = LaunchOutput.lastOutput(of: name.workload, files.forInstance(name.number))
         let isLate: Bool = supervisor.kept[name]?.run.isLate == true
         let end: ProcessEnd =
             isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = supervisor.kept[name]?.phase { log("\(name) exited: \(end.text)") }
         monitor.recordExit(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
         recordRunExit(end, of: name)
-        execute(supervisor.ended(name, end, at: MonotonicTime.current()))
+        execute(supervisor.recordExit(name, end, at: MonotonicTime.current()))
         // Store the final exit status, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
-            files.at(name.number).note(isLate ? SIGKILL : status, of: name.workload)
+            files.forInstance(name.number).recordExitStatus(isLate ? SIGKILL : status, of: name.workload)
         }
     }
 
@@ -169,7 +172,7 @@ extension Runner {
         {
             guard let process = entry.phase.process, supervisor.lasting.contains(process) else { continue }
             instances.forget(process)
-            if instances.orders(of: process) == nil {
+            if instances.commandSocketPath(of: process) == nil {
                 restart(entry.slot, because: "its directory in \(files.paths.runtime) was removed", at: now)
             }
         }
@@ -179,13 +182,14 @@ extension Runner {
     private func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
         let spec: WorkloadSpec = entry.spec
         var mounts: [Mount] = spec.mounts
-        for index in mounts.indices where mounts[index].files.flatMap({ placing?.hasLive($0) }) != true {
+        for index in mounts.indices
+        where mounts[index].files.flatMap({ placing?.hasOriginalDirectory($0) }) != true {
             mounts[index].files?.path = ""
         }
         var variables: [String] = [mounts.environmentEntry].compactMap { $0 }
         if spec.runsAsProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
         let host: String? = entry.placement.scope == .domain ? placing?.host : nil
-        if let own = spec.addressInfo(ofInstance: entry.isExtra ? 0 : entry.slot.number, on: host) {
+        if let own = spec.addressInfo(ofInstance: entry.isExtraInstance ? 0 : entry.slot.number, on: host) {
             variables.append(
                 "\(InstanceAddressInfo.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
         }
@@ -209,7 +213,7 @@ extension Runner {
         do throws(RunnerFailure) {
             // Skip the health check until the program has run, because it would judge the files that the previous run left behind.
             guard name.question != .health || supervisor.lasting.contains(process),
-                let path = instances.orders(of: process)
+                let path = instances.commandSocketPath(of: process)
             else { throw RunnerFailure("the program has not started yet", fix: "") }
             guard !FileBytes.isLocked(files.paths.pauseMarkerFile(of: process)) else {
                 throw RunnerFailure("the program is paused for a snapshot", fix: "")
@@ -217,7 +221,7 @@ extension Runner {
             checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)
         } catch {
             execute(
-                supervisor.checked(
+                supervisor.recordCheckResult(
                     name.slot, process: process, of: name.question, .notAsked(error.description),
                     at: MonotonicTime.current()))
         }
@@ -226,7 +230,7 @@ extension Runner {
     func handleCheckEvent(_ name: ActiveChecks.Key) {
         guard let (process, answer) = checks.poll(name) else { return }
         let was = supervisor.kept[name.slot]?.watches[name.question]?.health
-        let orders = supervisor.checked(
+        let orders = supervisor.recordCheckResult(
             name.slot, process: process, of: name.question, answer, at: MonotonicTime.current())
         if let health = supervisor.kept[name.slot]?.watches[name.question]?.health, health.state != was?.state
         {

@@ -34,7 +34,9 @@ final class StrandedChanges {
     }
 
     /// Announces the marked workloads that have waited for this host's reboot as returning here, until they run or the claim expires.
-    func claimMarked(_ supervisor: InstanceSupervisor, _ placing: Placing, at now: MonotonicTime) {
+    func claimReturningWorkloads(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
+    ) {
         guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
         else { return }
         let until: MonotonicTime = placing.claimDeadline ?? now + Limits.claimDuration
@@ -50,7 +52,9 @@ final class StrandedChanges {
         (placing.facts.details.returning, placing.isOutdated) = (names, true)
     }
 
-    func discardUnclaimed(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing) {
+    func discardUnclaimed(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext
+    ) {
         for slot in slots {
             let name = slot.workload
             guard supervisor.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
@@ -61,10 +65,10 @@ final class StrandedChanges {
             guard
                 spec.isRemoved
                     || spec.placement.count != .eachHost && placing.placer.isServedElsewhere(name)
-                        && !placing.placer.mayGet(slot)
+                        && !placing.placer.isAssignedHereOrOpen(slot)
             else { continue }
             slots.remove(slot)
-            launch.at(slot.number).forgetChanges(of: name)
+            launch.forInstance(slot.number).discardImageChanges(of: name)
         }
     }
 }

@@ -33,7 +33,7 @@ final class VolumeAdmission {
         self.poller = poller
     }
 
-    var next: MonotonicTime? { admissions.values.compactMap(\.retryAt).min() }
+    var nextRetryTime: MonotonicTime? { admissions.values.compactMap(\.retryAt).min() }
 
     /// Starts the examinations that are due.
     ///
@@ -80,14 +80,14 @@ final class VolumeAdmission {
     func beginRemoval(of name: WorkloadName, instance: InstanceSupervisor.Kept?) { removed[name] = instance }
 
     /// Sets a removed workload's image volumes aside, once its last local instance was removed.
-    func finishRemoval(of name: WorkloadName, _ own: Placing, _ placing: Placing?) {
+    func finishRemoval(of name: WorkloadName, _ own: PlacementContext, _ placing: PlacementContext?) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil
         else { return }
         enqueueExamination(of: entry, .removal)
     }
 
-    func handleExit(_ name: WorkloadName, _ placing: Placing?) {
+    func handleExit(_ name: WorkloadName, _ placing: PlacementContext?) {
         guard let (process, occasion, request) = admissions[name]?.running else { return }
         let hasPassed: Bool = ChildProcess.wait(for: process) == 0
         let now = MonotonicTime.current()
@@ -105,7 +105,7 @@ final class VolumeAdmission {
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
     /// The workloads for which an examination is running or queued that records their volumes' state after a program's exit.
-    var recordedWorkloads: Set<WorkloadName> {
+    var workloadsBeingRecorded: Set<WorkloadName> {
         Set(
             admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }
                 .keys)

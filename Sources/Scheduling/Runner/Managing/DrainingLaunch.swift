@@ -31,18 +31,18 @@ package struct DrainingLaunch: Sendable {
         self.stopTimeout = stopTimeout
     }
 
-    package var next: MonotonicTime? { due?.at }
+    package var nextDeadline: MonotonicTime? { due?.at }
 
     /// Sets the deadline for draining. Only the first call has an effect.
-    package mutating func limit(to deadline: MonotonicTime) {
+    package mutating func setDeadline(to deadline: MonotonicTime) {
         guard !isLimited else { return }
         isLimited = true
         due = (deadline, .giveUp)
     }
 
-    package mutating func stop(at now: MonotonicTime) { limit(to: now + stopTimeout) }
+    package mutating func startStopTimeout(at now: MonotonicTime) { setDeadline(to: now + stopTimeout) }
 
-    package mutating func signal(at now: MonotonicTime) -> Signal? {
+    package mutating func takeDueSignal(at now: MonotonicTime) -> Signal? {
         guard let (at, signal) = due, at <= now else { return nil }
         due = signal == .giveUp ? (now + DrainingLaunch.killDelay, .kill) : nil
         return signal

@@ -7,7 +7,7 @@ import Workloads
 
 extension InstanceSupervisor {
     /// A kind of check on a running program.
-    package enum Question: Hashable, Sendable {
+    package enum CheckKind: Hashable, Sendable {
         case health
         case readiness
         /// The health and readiness checks of one named program of a multi-program workload.
@@ -33,8 +33,8 @@ extension InstanceSupervisor {
 
 extension WorkloadSpec {
     /// The checks to run, in order.
-    var questions: [(question: InstanceSupervisor.Question, check: HealthCheck)] {
-        var found: [(InstanceSupervisor.Question, HealthCheck?)] = [
+    var configuredChecks: [(question: InstanceSupervisor.CheckKind, check: HealthCheck)] {
+        var found: [(InstanceSupervisor.CheckKind, HealthCheck?)] = [
             (.health, health), (.readiness, readiness?.check),
         ]
         for check in checks {
@@ -44,18 +44,19 @@ extension WorkloadSpec {
         return found.compactMap { question, check in check.map { (question, $0) } }
     }
 
-    func watches(at now: MonotonicTime) -> [InstanceSupervisor.Question: HealthWatch] {
-        Dictionary(uniqueKeysWithValues: questions.map { ($0.question, HealthWatch($0.check, at: now)) })
+    func makeHealthTrackers(at now: MonotonicTime) -> [InstanceSupervisor.CheckKind: HealthTracker] {
+        Dictionary(
+            uniqueKeysWithValues: configuredChecks.map { ($0.question, HealthTracker($0.check, at: now)) })
     }
 }
 
 extension InstanceSupervisor.Kept {
-    package var health: HealthWatch? { watches[.health] }
-    package var readiness: HealthWatch? { watches[.readiness] }
+    package var health: HealthTracker? { watches[.health] }
+    package var readiness: HealthTracker? { watches[.readiness] }
 
     /// Whether the instance is ready to receive connections, according to its readiness checks.
     package var isReady: Bool {
-        func isWell(_ watch: HealthWatch?) -> Bool { watch?.health.state == .healthy }
+        func isWell(_ watch: HealthTracker?) -> Bool { watch?.health.state == .healthy }
         switch spec.readiness {
         case nil: return true
         case .healthy?, .check?: if !isWell(readiness ?? health) { return false }
@@ -67,7 +68,7 @@ extension InstanceSupervisor.Kept {
     }
 
     /// The worst health among the workload and its programs; nil if there are no checks.
-    package var standing: ManagedWorkload.Health? {
+    package var overallHealth: ManagedWorkload.Health? {
         var worst = health?.health
         for check in spec.checks {
             let watch = watches[.healthOf(check.program)] ?? watches[.readinessOf(check.program)]

@@ -7,8 +7,8 @@ import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    struct Launches {
-        var all: [Slot: HostPlacer.Launch] = [:]
+    struct LaunchStates {
+        var all: [Slot: HostPlacer.LocalInstance] = [:]
         /// When the state of an instance next changes through the passage of time alone.
         var next: MonotonicTime?
     }
@@ -18,15 +18,15 @@ extension InstanceSupervisor {
     /// - Parameters:
     ///   - reloading: the slots whose sidecars have yet to confirm a new config.
     ///   - recording: the workloads whose volumes are still being examined.
-    func launches(
+    func launchStates(
         in scope: OrderScope, reloading: Set<Slot> = [], recording: Set<WorkloadName> = [],
         at now: MonotonicTime
-    ) -> Launches {
-        var launches = Launches()
+    ) -> LaunchStates {
+        var launches = LaunchStates()
         // An instance isn't settled until its config reload is confirmed and its predecessor has exited.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
-        for entry in kept.values where entry.placement.scope == scope && !entry.isExtra {
-            var launch = HostPlacer.Launch(
+        for entry in kept.values where entry.placement.scope == scope && !entry.isExtraInstance {
+            var launch = HostPlacer.LocalInstance(
                 epoch: entry.placement.epoch, version: entry.placement.version, standing: .starting)
             switch entry.phase {
             case .running(let process, let since):
@@ -50,10 +50,11 @@ extension InstanceSupervisor {
 
     /// Fills in `launch` for a running instance, and returns when its state must next be evaluated.
     private func describe(
-        running entry: Kept, begun: MonotonicTime?, since: MonotonicTime, _ launch: inout HostPlacer.Launch,
+        running entry: Kept, begun: MonotonicTime?, since: MonotonicTime,
+        _ launch: inout HostPlacer.LocalInstance,
         at now: MonotonicTime
     ) -> MonotonicTime? {
-        let health = entry.standing?.state
+        let health = entry.overallHealth?.state
         var signs: InstanceFlags = health == .unhealthy ? .unhealthy : []
         if entry.spec.runsAtMostOnce, entry.placement.scope == .domain,
             entry.spec.placement.count != .eachHost
@@ -80,13 +81,13 @@ extension InstanceSupervisor {
         return settled > now ? settled : launch.isOnTrial ? proved : nil
     }
 
-    private func describe(idle entry: Kept, startsAgain: Bool, _ launch: inout HostPlacer.Launch) {
+    private func describe(idle entry: Kept, startsAgain: Bool, _ launch: inout HostPlacer.LocalInstance) {
         let text = entry.lastEnd?.text ?? ""
         guard !startsAgain else {
             launch.signs = entry.failures > 0 ? .ended : []
             // A job with a retry limit uses up its retries on this host, because it would fail in the same way on another.
             if entry.failures >= Limits.failuresBeforeMove,
-                entry.spec.job.retries == nil || entry.lastEnd?.isOfProgram != true
+                entry.spec.job.retries == nil || entry.lastEnd?.isProgramResult != true
             {
                 launch.standing = .failing(text)
             }
@@ -101,7 +102,7 @@ extension InstanceSupervisor {
             launch.standing = .ready
         } else {
             launch.standing = isClean ? .completed : .failing(text)
-            if !isClean, entry.lastEnd?.isOfProgram == true { signs.insert(.failed) }
+            if !isClean, entry.lastEnd?.isProgramResult == true { signs.insert(.failed) }
         }
         launch.signs = signs
     }

@@ -21,17 +21,17 @@ extension InstanceSupervisor {
     }
 
     /// Stops the predecessors whose successors have passed their trial.
-    mutating func endPredecessors(at now: MonotonicTime) -> [Order] {
-        kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Order] in
-            let successor = launches(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]
+    mutating func stopReplacedPredecessors(at now: MonotonicTime) -> [Action] {
+        kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
+            let successor = launchStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]
             let isProved = successor.map {
                 $0.standing == .ready && !$0.isOnTrial || $0.standing == .completed
             }
-            return isProved ?? true ? forget(entry.slot, at: now) : []
+            return isProved ?? true ? stopAndRemove(entry.slot, at: now) : []
         }
     }
 }
 
 extension InstanceSupervisor.Kept {
-    var isPredecessor: Bool { isExtra && !spec.schedule.isSet }
+    var isPredecessor: Bool { isExtraInstance && !spec.schedule.isSet }
 }

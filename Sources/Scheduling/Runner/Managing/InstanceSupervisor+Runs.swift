@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    struct Run: Sendable {
+    struct JobRun: Sendable {
         /// The number of failed attempts, on any host.
         var failures: UInt32 = 0
         /// The deadline of the whole run, and the deadline of the current attempt.
@@ -19,12 +19,12 @@ extension InstanceSupervisor {
         var wasEndedByShutdown = false
 
         mutating func reset() {
-            self = Run(followsDomain: followsDomain, wasEndedByShutdown: wasEndedByShutdown)
+            self = JobRun(followsDomain: followsDomain, wasEndedByShutdown: wasEndedByShutdown)
         }
     }
 
-    mutating func endLateRuns(at now: MonotonicTime) -> [Order] {
-        var orders: [Order] = []
+    mutating func stopOverdueRuns(at now: MonotonicTime) -> [Action] {
+        var orders: [Action] = []
         for var entry in kept.values.filter({ $0.deadline.map { $0 <= now } == true }).sorted(by: {
             $0.slot < $1.slot
         }) {
@@ -37,9 +37,9 @@ extension InstanceSupervisor {
                 entry.lastEnd = .expired
                 entry.phase = .idle(due: nil)
                 entry.run.reset()
-                if entry.isExtra { orders.append(.remove(entry.slot)) }
+                if entry.isExtraInstance { orders.append(.remove(entry.slot)) }
             }
-            kept[entry.slot] = entry.isExtra && entry.phase.process == nil ? nil : entry
+            kept[entry.slot] = entry.isExtraInstance && entry.phase.process == nil ? nil : entry
         }
         return orders
     }
@@ -48,7 +48,7 @@ extension InstanceSupervisor {
     ///
     /// - Parameter age: the time since the run's first attempt.
     /// - Returns: the result that the instance now shows, if it has changed.
-    mutating func follow(
+    mutating func applyRunRecord(
         _ record: RunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
     ) -> ProcessEnd? {
         guard var entry = kept[slot], entry.run.followsDomain, entry.isWanted,
@@ -86,7 +86,7 @@ extension InstanceSupervisor.Kept {
         }
     }
 
-    mutating func noteTry(at now: MonotonicTime) {
+    mutating func recordAttemptStart(at now: MonotonicTime) {
         run.endsAt = run.endsAt ?? spec.job.deadline.map { now + $0 }
         run.wasEndedByShutdown = false
         run.tryEndsAt = spec.job.tryDeadline.map { now + $0 }
@@ -96,7 +96,7 @@ extension InstanceSupervisor.Kept {
     /// doesn't use up a retry.
     func mayRetry(after end: ProcessEnd, at now: MonotonicTime) -> Bool {
         guard run.endsAt.map({ now < $0 }) ?? true else { return false }
-        return !end.isOfProgram || spec.job.retries.map { run.failures < $0 } ?? true
+        return !end.isProgramResult || spec.job.retries.map { run.failures < $0 } ?? true
     }
 
     /// Counts the exit against the retry limit, and returns when the next attempt begins, or nil if there is none.
@@ -111,7 +111,7 @@ extension InstanceSupervisor.Kept {
             run.reset()
             return nil
         }
-        guard end.isOfProgram, spec.job.retries != nil else {
+        guard end.isProgramResult, spec.job.retries != nil else {
             return now + WorkloadSpec.RestartPolicy.restartDelay(after: UInt64(failures))
         }
         run.failures += 1
@@ -121,14 +121,16 @@ extension InstanceSupervisor.Kept {
 
     /// The state of the run for the domain's run record; nil if there is nothing to record.
     var runState: RunRecord.State? {
-        guard !run.followsDomain || lastEnd == .expired, !isExtra, !spec.schedule.isSet else { return nil }
+        guard !run.followsDomain || lastEnd == .expired, !isExtraInstance, !spec.schedule.isSet else {
+            return nil
+        }
         guard phase == .idle(due: nil), isWanted, let lastEnd else {
             return spec.job.isDeclared && !spec.runsAtMostOnce && starts > 0 ? .open : nil
         }
         if case .exited(0, _) = lastEnd { return .exited(code: 0) }
         // Record a final result only for jobs, because a server that crashed or was signalled from outside may start again on
         // another host.
-        guard spec.job.isDeclared, lastEnd.isOfProgram, spec.restart == .never || !lastEnd.isClean else {
+        guard spec.job.isDeclared, lastEnd.isProgramResult, spec.restart == .never || !lastEnd.isClean else {
             return nil
         }
         return switch lastEnd {

@@ -1,5 +1,5 @@
 // Starts, monitors and stops the instances that a placer has assigned to this host. Does no I/O: the time is an argument, and the
-// actions to perform are returned as `Order` values.
+// actions to perform are returned as `Action` values.
 //
 // Theory of operation
 //
@@ -17,15 +17,15 @@ import Primitives
 import Workloads
 
 package struct InstanceSupervisor: Sendable {
-    package enum Order: Hashable, Sendable {
+    package enum Action: Hashable, Sendable {
         case start(Slot)
         case signal(Slot, process: Int32, isLast: Bool)
         /// The instance no longer runs: remove its directory.
         case remove(Slot)
-        /// Run a check, and report its result with `checked`.
-        case check(Slot, process: Int32, of: Question = .health)
+        /// Run a check, and report its result with `recordCheckResult`.
+        case check(Slot, process: Int32, of: CheckKind = .health)
         /// Abort the running check, which has timed out.
-        case abandonCheck(Slot, of: Question = .health)
+        case abandonCheck(Slot, of: CheckKind = .health)
         /// Notify the instance's sidecar whether the instance is ready for callers.
         case tell(Slot, process: Int32, isReady: Bool)
         /// Stop one program of a multi-program instance. The launcher then restarts that program.
@@ -71,7 +71,7 @@ package struct InstanceSupervisor: Sendable {
         package internal(set) var phase: Phase
         package internal(set) var lastEnd: ProcessEnd?
         /// The checks of the running process.
-        package fileprivate(set) var watches: [Question: HealthWatch] = [:]
+        package fileprivate(set) var watches: [CheckKind: HealthTracker] = [:]
         package fileprivate(set) var isForgotten = false
         /// Whether a scheduled instance should run once more without waiting for its schedule.
         var runsAgain = false
@@ -81,7 +81,7 @@ package struct InstanceSupervisor: Sendable {
         var orderedStopTimeout: MonotonicTime.Duration?
         /// The number of consecutive unrequested exits.
         package internal(set) var failures = 0
-        var run = Run()
+        var run = JobRun()
         var starts: UInt64 = 0
         var changedAt: MonotonicTime
     }
@@ -105,9 +105,9 @@ package struct InstanceSupervisor: Sendable {
     // MARK: Specs
 
     /// Runs an instance with this spec. A program that is running with an earlier spec is restarted.
-    package mutating func keep(
+    package mutating func ensureRunning(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
-    ) -> [Order] {
+    ) -> [Action] {
         let slot = Slot(spec.workload, number)
         guard var entry = kept[slot] else {
             kept[slot] = Kept(
@@ -122,7 +122,7 @@ package struct InstanceSupervisor: Sendable {
         entry.isWanted = true
         entry.isForgotten = false
         entry.run.followsDomain = true
-        guard goesOn else { return change(entry, at: now) }
+        guard goesOn else { return applyDesiredState(entry, at: now) }
         kept[slot] = entry
         return []
     }
@@ -130,7 +130,7 @@ package struct InstanceSupervisor: Sendable {
     /// Applies a spec change that needs no restart to an instance.
     package mutating func update(
         _ slot: Slot, to spec: WorkloadSpec, by placement: Placement, at now: MonotonicTime
-    ) -> [Order] {
+    ) -> [Action] {
         guard var entry = kept[slot] else { return [] }
         let hadReadiness = entry.spec.readiness != nil
         entry.spec = spec
@@ -138,7 +138,7 @@ package struct InstanceSupervisor: Sendable {
         defer { kept[slot] = entry }
         guard case .running(let process, _) = entry.phase else { return [] }
         let before = entry.watches
-        entry.watches = spec.watches(at: now)
+        entry.watches = spec.makeHealthTrackers(at: now)
         for (question, watch) in before where entry.watches[question]?.check == watch.check {
             entry.watches[question] = watch
         }
@@ -152,46 +152,47 @@ package struct InstanceSupervisor: Sendable {
     ///   - process: the instance's launcher, if it is still running.
     ///   - since: when that launcher started.
     ///   - end: the result of the last run, if the instance isn't to be restarted after it.
-    package mutating func recall(
+    package mutating func adopt(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
         since: MonotonicTime? = nil, end: ProcessEnd? = nil, at now: MonotonicTime
-    ) -> [Order] {
+    ) -> [Action] {
         let slot = Slot(spec.workload, number)
         let phase: Phase =
             process.map { .running(process: $0, since: now) }
             ?? .idle(due: isWanted && end == nil && !spec.schedule.isSet ? now : nil)
         kept[slot] = Kept(
             slot: slot, spec: spec, placement: placement, isWanted: isWanted, phase: phase,
-            lastEnd: process == nil ? end : nil, watches: process == nil ? [:] : spec.watches(at: now),
+            lastEnd: process == nil ? end : nil,
+            watches: process == nil ? [:] : spec.makeHealthTrackers(at: now),
             starts: process == nil ? 0 : 1, changedAt: min(since ?? now, now))
         kept[slot]?.run.followsDomain = process == nil && end == nil
-        if process != nil { kept[slot]?.noteTry(at: min(since ?? now, now)) }
+        if process != nil { kept[slot]?.recordAttemptStart(at: min(since ?? now, now)) }
         return isWanted || process == nil ? [] : stop(slot, at: now)
     }
 
-    package mutating func stop(_ name: Slot, at now: MonotonicTime) -> [Order] {
+    package mutating func stop(_ name: Slot, at now: MonotonicTime) -> [Action] {
         guard var entry = kept[name] else { return [] }
         entry.isWanted = false
-        return change(entry, at: now)
+        return applyDesiredState(entry, at: now)
     }
 
-    package mutating func restart(_ name: Slot, at now: MonotonicTime) -> [Order] {
-        guard var entry = kept[name], !entry.isExtra else { return [] }
+    package mutating func restart(_ name: Slot, at now: MonotonicTime) -> [Action] {
+        guard var entry = kept[name], !entry.isExtraInstance else { return [] }
         entry.isWanted = true
         entry.runsAgain = entry.spec.schedule.isSet
         entry.run.followsDomain = false
-        return change(entry, at: now)
+        return applyDesiredState(entry, at: now)
     }
 
-    package mutating func forget(_ name: Slot, at now: MonotonicTime) -> [Order] {
+    package mutating func stopAndRemove(_ name: Slot, at now: MonotonicTime) -> [Action] {
         guard var entry = kept[name] else { return [] }
         entry.isWanted = false
         entry.isForgotten = true
-        return change(entry, at: now)
+        return applyDesiredState(entry, at: now)
     }
 
     /// Applies a new deployment order's stop timeout to the instances that the order stops, including stops already in progress.
-    package mutating func takeStopTimeout(
+    package mutating func applyStopTimeout(
         of order: PlacementOrder, in scope: OrderScope, at now: MonotonicTime
     ) {
         guard case .run(let spec, let isStopped, _) = order.subject else { return }
@@ -208,7 +209,7 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    private mutating func change(_ changed: Kept, at now: MonotonicTime) -> [Order] {
+    private mutating func applyDesiredState(_ changed: Kept, at now: MonotonicTime) -> [Action] {
         var entry = changed
         let name = entry.slot
         if entry.isForgotten, entry.phase.process == nil {
@@ -220,7 +221,7 @@ package struct InstanceSupervisor: Sendable {
         entry.run.reset()
         switch entry.phase {
         case .idle:
-            entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
+            entry.phase = .idle(due: entry.startsImmediately ? now : nil)
             entry.changedAt = now
             return []
         case .running(let process, let since):
@@ -237,29 +238,29 @@ package struct InstanceSupervisor: Sendable {
     /// Stops all instances without changing their desired state, so that the next runner starts them again.
     ///
     /// - Parameter spared: a workload that keeps running until a later call.
-    package mutating func close(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Order] {
+    package mutating func stopAll(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Action] {
         isClosing = true
         return kept.values.filter { $0.slot.workload != spared }.sorted { $0.slot < $1.slot }
-            .flatMap { change($0, at: now) }
+            .flatMap { applyDesiredState($0, at: now) }
     }
 
     // MARK: Processes
 
-    package mutating func started(_ name: Slot, process: Int32, at now: MonotonicTime) {
+    package mutating func recordStart(_ name: Slot, process: Int32, at now: MonotonicTime) {
         guard var entry = kept[name] else { return }
         entry.phase = .running(process: process, since: now)
-        entry.watches = entry.spec.watches(at: now)
+        entry.watches = entry.spec.makeHealthTrackers(at: now)
         entry.starts += 1
         entry.orderedStopTimeout = nil
         entry.run.followsDomain = false
-        entry.noteTry(at: now)
+        entry.recordAttemptStart(at: now)
         entry.runsAgain = false
         entry.changedAt = now
         kept[name] = entry
     }
 
     /// Records that a launcher has exited or couldn't be started, and schedules the restart, if any.
-    package mutating func ended(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Order] {
+    package mutating func recordExit(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Action] {
         guard var entry = kept[name] else { return [] }
         entry.run.isLate = false
         let wasUnhealthy = entry.endsUnhealthy
@@ -276,7 +277,7 @@ package struct InstanceSupervisor: Sendable {
             entry.failures = now - since >= Limits.restartPauseMaximum ? 1 : entry.failures + 1
             entry.phase = .idle(due: entry.nextStart(after: .unhealthy(""), at: now))
         case .ending where end != .expired:
-            entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
+            entry.phase = .idle(due: entry.startsImmediately ? now : nil)
             entry.run.reset()
         case .running(_, let since) where now - since >= Limits.restartPauseMaximum:
             entry.failures = 1
@@ -285,34 +286,34 @@ package struct InstanceSupervisor: Sendable {
             entry.failures += 1
             entry.phase = .idle(due: entry.nextStart(after: end, at: now))
         }
-        let isOver = entry.isExtra && entry.phase == .idle(due: nil)
+        let isOver = entry.isExtraInstance && entry.phase == .idle(due: nil)
         kept[name] = isOver ? nil : entry
         return isOver ? [.remove(name)] : []
     }
 
     mutating func checkHealthNow(of slot: Slot, at now: MonotonicTime) {
-        kept[slot]?.watches[.health]?.restartPauses(at: now)
+        kept[slot]?.watches[.health]?.resetBackoff(at: now)
     }
 
     /// Records a check's result. A result for an earlier process is ignored.
-    package mutating func checked(
-        _ name: Slot, process: Int32, of question: Question = .health, _ answer: HealthWatch.Answer,
+    package mutating func recordCheckResult(
+        _ name: Slot, process: Int32, of question: CheckKind = .health, _ answer: HealthTracker.CheckResult,
         at now: MonotonicTime
-    ) -> [Order] {
+    ) -> [Action] {
         guard var entry = kept[name], case .running(process, let since) = entry.phase,
             entry.watches[question]?.isChecking == true
         else { return [] }
         defer { kept[name] = entry }
-        let isOver = entry.watches[question]?.finish(answer, at: now) == true
+        let isOver = entry.watches[question]?.finishCheck(answer, at: now) == true
         // Report readiness after every check, since another sidecar may have taken over.
         let isAsked =
             entry.spec.readiness != nil
             && (question.isReadiness || entry.readiness == nil && question == .health)
-        let updates = isAsked ? [Order.tell(name, process: process, isReady: entry.isReady)] : []
+        let updates = isAsked ? [Action.tell(name, process: process, isReady: entry.isReady)] : []
         if case .healthOf(let program) = question, isOver, let check = entry.watches[question]?.check,
             check.restarts
         {
-            entry.watches[question] = HealthWatch(check, at: now)
+            entry.watches[question] = HealthTracker(check, at: now)
             return updates + [.end(name, process: process, program: program)]
         }
         guard question == .health, isOver, entry.health?.check.restarts == true,
@@ -326,9 +327,9 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Timers
 
-    /// Returns the actions that are due. After a start action, the caller must call `started` or `ended` before calling this again.
-    package mutating func orders(at now: MonotonicTime) -> [Order] {
-        var orders: [Order] = endLateRuns(at: now)
+    /// Returns the actions that are due. After a start action, the caller must call `recordStart` or `ended` before calling this again.
+    package mutating func dueActions(at now: MonotonicTime) -> [Action] {
+        var orders: [Action] = stopOverdueRuns(at: now)
         for name in kept.keys.sorted() {
             switch kept[name]?.phase {
             case .idle(let due?)? where due <= now && mayStart(name): orders.append(.start(name))
@@ -336,8 +337,8 @@ package struct InstanceSupervisor: Sendable {
                 kept[name]?.phase = .ending(process: process, since: since, killAt: nil)
                 orders.append(.signal(name, process: process, isLast: true))
             case .running(let process, _)?:
-                for (question, _) in kept[name]?.spec.questions ?? [] {
-                    orders += check(name, process, of: question, at: now)
+                for (question, _) in kept[name]?.spec.configuredChecks ?? [] {
+                    orders += advanceCheck(name, process, of: question, at: now)
                 }
             default: continue
             }
@@ -345,21 +346,21 @@ package struct InstanceSupervisor: Sendable {
         return orders
     }
 
-    private mutating func check(
-        _ name: Slot, _ process: Int32, of question: Question, at now: MonotonicTime
-    ) -> [Order] {
+    private mutating func advanceCheck(
+        _ name: Slot, _ process: Int32, of question: CheckKind, at now: MonotonicTime
+    ) -> [Action] {
         guard let watch = kept[name]?.watches[question], watch.next <= now else { return [] }
         if watch.isChecking {
             let why = "timed out after \(watch.check.timeout.milliseconds) ms"
             return [.abandonCheck(name, of: question)]
-                + checked(name, process: process, of: question, .ill(why), at: now)
+                + recordCheckResult(name, process: process, of: question, .ill(why), at: now)
         }
-        kept[name]?.watches[question]?.begin(at: now)
+        kept[name]?.watches[question]?.beginCheck(at: now)
         return [.check(name, process: process, of: question)]
     }
 
-    /// When `orders` must next be called.
-    package var next: MonotonicTime? {
+    /// When `dueActions` must next be called.
+    package var nextDeadline: MonotonicTime? {
         kept.values.reduce(kept.values.compactMap(\.deadline).min()) { next, entry in
             switch entry.phase {
             case .idle(let due): mayStart(entry.slot) ? .earlier(next, due) : next
@@ -390,7 +391,7 @@ extension InstanceSupervisor.Kept {
         var workload = ManagedWorkload(
             workload: spec.workload, source: spec.source, state: state, process: phase.process ?? 0,
             duration: duration, restarts: starts > 0 ? starts - 1 : 0, lastEnd: lastEnd?.text ?? "")
-        workload.health = standing
+        workload.health = overallHealth
         workload.exitCode = lastEnd?.exitCode
         if case .running = phase { workload.isUnready = !isReady }
         workload.number = slot.number

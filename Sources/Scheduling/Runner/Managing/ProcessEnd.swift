@@ -32,7 +32,7 @@ package enum ProcessEnd: Hashable, Sendable {
 
     /// Whether the result is the program's own. A launcher that can't start the program exits with 125 to 127, and another host
     /// may do better.
-    var isOfProgram: Bool {
+    var isProgramResult: Bool {
         switch self {
         case .exited(let code, _): !(125...127).contains(code)
         case .killed, .unhealthy, .exceeded, .expired, .lost: true

@@ -23,7 +23,7 @@ package struct Timetable: Sendable {
     /// - Parameter last: the time up to which a previous runner followed the schedule.
     /// - Returns: whether a new or different schedule was set.
     @discardableResult
-    package mutating func take(
+    package mutating func setSchedule(
         _ schedule: Schedule, of name: WorkloadName, last: WallTime? = nil, at now: WallTime,
         _ offset: Schedule.ZoneOffset
     ) -> Bool {
@@ -37,7 +37,7 @@ package struct Timetable: Sendable {
         return true
     }
 
-    package func next(of name: WorkloadName) -> WallTime? { entries[name]?.next }
+    package func nextStartTime(of name: WorkloadName) -> WallTime? { entries[name]?.next }
 
     /// The earliest upcoming start time of all workloads.
     package var next: WallTime? { entries.values.compactMap(\.next).min() }
@@ -54,7 +54,7 @@ package struct Timetable: Sendable {
     /// Returns the workloads that have become due since the last call.
     ///
     /// - Parameter waiting: workloads that stay due for a later call.
-    package mutating func due(
+    package mutating func takeDueWorkloads(
         at now: WallTime, but waiting: Set<WorkloadName> = [], _ offset: Schedule.ZoneOffset
     ) -> [WorkloadName] {
         var due: [WorkloadName] = []
@@ -76,7 +76,7 @@ extension InstanceSupervisor {
     private static let extrasMaximum: UInt32 = 16
 
     /// Returns a free slot for an extra instance, above all numbers that a placer assigns.
-    func freeExtra(of name: WorkloadName) -> Slot? {
+    func freeExtraSlot(of name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
         return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {
             kept[$0] == nil
@@ -86,12 +86,12 @@ extension InstanceSupervisor {
     /// Starts a workload's run at its scheduled time, according to its overlap policy.
     ///
     /// - Returns: the actions to perform, and whether the run was skipped because the workload is still running.
-    package mutating func timeCame(
+    package mutating func startScheduledRun(
         for name: WorkloadName, at now: MonotonicTime
-    ) -> (orders: [Order], isLeftOut: Bool) {
-        var orders: [Order] = []
+    ) -> (orders: [Action], isLeftOut: Bool) {
+        var orders: [Action] = []
         var isLeftOut = false
-        for var entry in instances(of: name) where entry.isWanted && !entry.isExtra {
+        for var entry in instances(of: name) where entry.isWanted && !entry.isExtraInstance {
             switch (entry.phase, entry.spec.schedule.overlap) {
             case (.idle, _):
                 entry.failures = 0
@@ -104,7 +104,7 @@ extension InstanceSupervisor {
                 orders.append(.signal(entry.slot, process: process, isLast: false))
             case (.ending, .replace): entry.runsAgain = true
             case (_, .allow):
-                guard let slot = freeExtra(of: name) else {
+                guard let slot = freeExtraSlot(of: name) else {
                     isLeftOut = true
                     continue
                 }
@@ -123,7 +123,7 @@ extension InstanceSupervisor {
 extension InstanceSupervisor.Kept {
     /// Whether the instance runs in addition to the assigned ones, as a predecessor or an overlapping scheduled run. Such an
     /// instance is removed when it exits.
-    package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
+    package var isExtraInstance: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
-    var startsAtOnce: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }
+    var startsImmediately: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }
 }

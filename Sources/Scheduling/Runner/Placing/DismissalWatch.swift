@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 final class DismissalWatch {
-    private(set) var current: HostDismissal?
+    private(set) var current: HostExclusionReason?
     private var nextCheckAt = MonotonicTime(nanoseconds: 0)
     private let paths: MeshPaths
     private let log: (String) -> Void
@@ -27,33 +27,33 @@ final class DismissalWatch {
     }
 
     /// Updates `current`, and returns the reason if the host has just been found to be removed, replaced or cloned.
-    func check(_ placing: Placing?, isUrgent: Bool, at now: MonotonicTime) -> HostDismissal? {
+    func check(_ placing: PlacementContext?, isUrgent: Bool, at now: MonotonicTime) -> HostExclusionReason? {
         guard isUrgent || nextCheckAt <= now else { return nil }
         nextCheckAt = now + Limits.dismissalCheckInterval
         let former = current
-        current = saveReceivedDismissal(placing) ?? read()
+        current = saveReceivedDismissal(placing) ?? readStoredDismissal()
         return former == nil ? current : nil
     }
 
-    private func read() -> HostDismissal? {
+    private func readStoredDismissal() -> HostExclusionReason? {
         if HostRestoration(in: paths.replacedFile, paths) != nil { return .replaced }
         // A host that has never met another one needn't parse its policy.
-        guard access(paths.withDomain.knownHostsFile, F_OK) == 0,
-            let issuer = Placing.issuerCertificate(paths),
+        guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
+            let issuer = PlacementContext.issuerCertificate(paths),
             let trust = try? trust.current()
         else { return nil }
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
-        return HostDismissal(of: issuer, trust, cloned: cloned, paths)
+        return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
     /// Saves a replacement or clone that was detected through the domain's shared store. A host's removal is saved by the node instead.
-    private func saveReceivedDismissal(_ placing: Placing?) -> HostDismissal? {
+    private func saveReceivedDismissal(_ placing: PlacementContext?) -> HostExclusionReason? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)
             return .replaced
         }
         guard placing?.duplicates.isClone == true else { return nil }
-        save(Placing.issuerCertificate(paths)?.signingKey.keyID ?? [], to: paths.cloneFile)
+        save(PlacementContext.issuerCertificate(paths)?.signingKey.keyID ?? [], to: paths.cloneFile)
         return .clone(file: paths.cloneFile)
     }
 

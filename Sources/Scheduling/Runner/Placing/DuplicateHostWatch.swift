@@ -18,19 +18,20 @@ extension HostRestoration {
     }
 
     fileprivate init?(_ bytes: [UInt8], _ paths: MeshPaths) {
-        guard let issuer = Placing.issuerCertificate(paths) else { return nil }
+        guard let issuer = PlacementContext.issuerCertificate(paths) else { return nil }
         self.init(canonical: bytes, of: issuer.signingKey)
     }
 }
 
-extension CloneWatch {
+extension CloneDetector {
     init?(_ paths: MeshPaths, start: UInt64) {
-        guard let secret = FileBytes.read(paths.withDomain.issuerKeyFile, limit: 32, followsLink: false),
+        guard
+            let secret = FileBytes.read(paths.withCurrentDomain.issuerKeyFile, limit: 32, followsLink: false),
             secret.count == 32
         else { return nil }
         let restoration = HostRestoration(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
         self.init(
-            RunMark(
+            RunnerRunIdentity(
                 number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
             secret: secret)
     }
@@ -42,9 +43,9 @@ final class DuplicateHostWatch {
     /// The restoration record of another machine that was restored from this host's backup and has replaced this host.
     private(set) var replacement: HostRestoration?
     /// The clone detector; nil in the host scope, or if this user can't read the host's key.
-    private var clones: CloneWatch?
+    private var clones: CloneDetector?
 
-    init(host: String, paths: MeshPaths, clones: CloneWatch?) {
+    init(host: String, paths: MeshPaths, clones: CloneDetector?) {
         self.host = host
         self.paths = paths
         self.clones = clones
@@ -52,10 +53,10 @@ final class DuplicateHostWatch {
 
     var isClone: Bool { clones?.isClone == true }
     /// The marker that identifies this runner process in its heartbeats.
-    var ownMark: RunMark? { clones?.own }
+    var ownMark: RunnerRunIdentity? { clones?.own }
 
     /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.
-    func receive(_ mark: RunMark) -> Bool { clones?.hear(mark) == true }
+    func receive(_ mark: RunnerRunIdentity) -> Bool { clones?.observeRun(mark) == true }
 
     func announceRestoration(to store: inout SharedStore?) {
         guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }

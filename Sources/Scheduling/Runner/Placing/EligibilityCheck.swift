@@ -10,35 +10,38 @@ import SystemIO
 import Workloads
 
 struct EligibilityCheck {
-    private let placing: Placing
-    private let devices: DescribedDevices
+    private let placing: PlacementContext
+    private let devices: CDIDeviceCache
     private var host: String { placing.host }
     private var paths: MeshPaths { placing.paths }
 
-    init(_ placing: Placing, _ devices: DescribedDevices) {
+    init(_ placing: PlacementContext, _ devices: CDIDeviceCache) {
         self.placing = placing
         self.devices = devices
     }
 
     /// Returns why this host can't run the spec, or nil if it can.
-    func obstacle(to spec: WorkloadSpec) -> String? {
+    func ineligibilityReason(to spec: WorkloadSpec) -> String? {
         guard placing.names.contains(where: { $0.matches(spec.workload) }) else {
             return "the host wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
         guard !spec.isOutline else { return "the host has no key for the workload's secrets yet" }
-        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
-            ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
+        if let obstacle = ineligibilityReason(ofUntied: spec) ?? ineligibilityReason(ofMounts: spec)
+            ?? ineligibilityReason(ofInherited: spec)
+            ?? ineligibilityReason(ofProjectFiles: spec) ?? spec.platformMismatchReason
         {
             return obstacle
         }
         for path in spec.paths where spec.requiresExisting(path: path) {
             if case .described? = try? Device(parsing: path) {
-                if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
+                if let obstacle = devices.unavailabilityReason(to: path, paths) { return obstacle }
             } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
                 return "\(path) does not exist"
             }
         }
-        if let address = PublishedAddresses.missing(for: spec) { return "the host has no address \(address)" }
+        if let address = PublishedAddresses.firstMissingAddress(for: spec) {
+            return "the host has no address \(address)"
+        }
         // mesh's own programs are installed next to the runner.
         guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
         guard access(spec.directory, X_OK) == 0 else { return "directory \(spec.directory) does not exist" }
@@ -57,7 +60,7 @@ struct EligibilityCheck {
 
     /// Returns a reason not to run the workload here if the volumes that it uses without being pinned to them (untied volumes)
     /// are on one other host, unless it might be unable to run there.
-    private func obstacle(ofUntied spec: WorkloadSpec) -> String? {
+    private func ineligibilityReason(ofUntied spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
             spec.paths.isEmpty, case let homes = placing.homes(ofUntied: spec),
@@ -68,7 +71,7 @@ struct EligibilityCheck {
     }
 
     /// Returns why a spec's mounts prevent it from running on this host, or nil if they don't.
-    private func obstacle(ofMounts spec: WorkloadSpec) -> String? {
+    private func ineligibilityReason(ofMounts spec: WorkloadSpec) -> String? {
         for mount in spec.mounts {
             guard let origin = mount.origin else { continue }
             if mount.pinsWorkloadToHost, origin.host != host {
@@ -96,7 +99,7 @@ struct EligibilityCheck {
 
     /// Prevents a start with an empty volume if the order refers to a previous machine with this host's name.
     /// `VolumeGate` covers orders that identify their machine, which those of 0.2.0 don't.
-    private func obstacle(ofInherited spec: WorkloadSpec) -> String? {
+    private func ineligibilityReason(ofInherited spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
             let order = placing.order(of: spec.workload), isBeforeJoining(order.issuedAt)
@@ -108,7 +111,7 @@ struct EligibilityCheck {
 
     private func isBeforeJoining(_ time: WallTime) -> Bool {
         if let removal = placing.orders[PlacementOrder.key(ofHost: host)]?.order,
-            placing.isAboutPredecessor(removal),
+            placing.isAboutReplacedHost(removal),
             time <= removal.issuedAt
         {
             return true
@@ -116,16 +119,16 @@ struct EligibilityCheck {
         // Also compare with the time of joining, because the removal may be later than the order, and a new label or duty
         // replaces the removal order.
         let file = FileBytes.read(
-            paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
+            paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
         guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {
             return false
         }
         return time + Limits.peerClockSkew < joined
     }
 
-    private func obstacle(ofProjectFiles spec: WorkloadSpec) -> String? {
+    private func ineligibilityReason(ofProjectFiles spec: WorkloadSpec) -> String? {
         spec.projectDirectories.first {
-            access(paths.projectTree($0.digest), F_OK) != 0 && !placing.hasLive($0)
+            access(paths.projectTree($0.digest), F_OK) != 0 && !placing.hasOriginalDirectory($0)
         }
         .map { "the files of ./\($0.relativePath) have not reached the host yet" }
     }

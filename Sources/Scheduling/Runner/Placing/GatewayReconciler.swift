@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 final class GatewayReconciler {
-    private let instances: InstanceSearch
+    private let instances: InstanceLocator
     /// Whether orders have changed since the gateway's order was written.
     private var isOutdated = true
     /// Stopped or removed workloads whose local instances are still closing their connections.
@@ -22,7 +22,7 @@ final class GatewayReconciler {
     private var seen: (version: UInt64?, process: Int32?)?
     private var seenAt = MonotonicTime(nanoseconds: 0)
 
-    init(instances: InstanceSearch) {
+    init(instances: InstanceLocator) {
         self.instances = instances
     }
 
@@ -30,12 +30,13 @@ final class GatewayReconciler {
 
     /// Updates the gateway's order. Must run before the placers consume the changed orders.
     func reconcile(
-        _ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
+        at now: MonotonicTime
     ) {
         let placings = [placing, own].compactMap { $0 }
         let ending = supervisor.kept.values.filter { entry in
             !entry.spec.published.isEmpty && entry.phase.process != nil
-                && !placings.contains { $0.staysUp(entry.slot.workload) }
+                && !placings.contains { $0.isMeantToRun(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
         if names != self.ending || placings.contains(where: { !$0.changed.isEmpty }) {
@@ -45,31 +46,34 @@ final class GatewayReconciler {
         // A gateway that is starting can't be reloaded yet.
         if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
             supervisor.begun[process] == nil,
-            placings.contains(where: { !$0.publishing.isEmpty })
+            placings.contains(where: { !$0.ordersWithOpenPorts.isEmpty })
         {
             return
         }
         guard isOutdated else { return }
         isOutdated = false
-        let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
+        let standing = placings.flatMap(\.ordersWithOpenPorts).sorted {
+            ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key)
+        }
         let current =
-            own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.decodedConfiguration : nil
+            own.works[.gateway]?.shouldRun == true ? own.order(of: .gateway)?.spec?.decodedConfiguration : nil
         let sites: [PlacementSettings] = placings.flatMap { placing in
             placing.works.values.filter {
-                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.staysUp($0.workload)
+                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty)
+                    && placing.isMeantToRun($0.workload)
             }
         }.map(\.placement)
         let wanted = GatewayPlan.configuration(
             for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
         guard wanted != current else { return }
         // Both the update and the removal work on a full disk.
-        if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
+        if let wanted { return own.createLocalOrder(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
-        _ = try? own.accept(removal.unsigned(), at: now)
+        _ = try? own.accept(removal.encodedUnsigned(), at: now)
     }
 
     /// Adds the state of the gateway's ports to this host's status, so that `mesh apply` on any host can see whether they are open.
-    func reportPorts(_ supervisor: InstanceSupervisor, _ domain: Placing, at now: MonotonicTime) {
+    func reportPorts(_ supervisor: InstanceSupervisor, _ domain: PlacementContext, at now: MonotonicTime) {
         let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
         let isNew = self.seen.map { $0 != seen } ?? true
@@ -95,7 +99,7 @@ final class GatewayReconciler {
     }
 }
 
-extension InstanceSearch {
+extension InstanceLocator {
     /// Returns whether the process is a gateway's launcher, which has no program, and its sidecar accepts requests.
     func isOpenGateway(_ process: pid_t) -> Bool {
         guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }

@@ -21,11 +21,14 @@ final class LeaseEnforcer {
     }
 
     /// Renews the leases, passes their deadlines to the launchers, and kills the launchers whose lease is lost.
-    func enforce(
-        _ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime, restart: Restart
+    func enforceLeases(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime,
+        restart: Restart
     ) {
         guard let placing else { return }
-        if placing.leases.isOutdated { placing.leases.follow(placing.works, host: placing.host, at: now) }
+        if placing.leases.isOutdated {
+            placing.leases.updateLeases(placing.works, host: placing.host, at: now)
+        }
         defer { placing.leases.isOutdated = false }
         guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
@@ -36,7 +39,8 @@ final class LeaseEnforcer {
     }
 
     /// Returns the slots that may not start now, because their lease isn't held or is about to expire.
-    func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> [Slot]
+    func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime)
+        -> [Slot]
     {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
         return supervisor.kept.keys.filter { slot in
@@ -46,14 +50,14 @@ final class LeaseEnforcer {
     }
 
     /// Writes the lease file, and returns the environment variables that point the launcher to it.
-    func prepareLaunch(of slot: Slot, _ placing: Placing?) throws(RunnerFailure) -> [String] {
+    func prepareLaunch(of slot: Slot, _ placing: PlacementContext?) throws(RunnerFailure) -> [String] {
         let path = paths.leaseFile(of: slot)
         guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
             unlink(path)
             return []
         }
         let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
-        try checked(FileBytes.replace(path, with: LeaseFile.content(deadline), isDurable: false))
+        try withRunnerFailure(FileBytes.replace(path, with: LeaseFile.content(deadline), isDurable: false))
         leaseDeadlines[slot] = deadline
         return ["\(LeaseFile.variableName)=\(path)"]
     }
@@ -76,7 +80,8 @@ final class LeaseEnforcer {
     }
 
     private func enforceLease(
-        on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime, restart: Restart
+        on entry: InstanceSupervisor.Kept, _ placing: PlacementContext, at now: MonotonicTime,
+        restart: Restart
     ) {
         guard let process = entry.phase.process else { return }
         let slot = entry.slot
@@ -92,7 +97,7 @@ final class LeaseEnforcer {
         guard let written = leaseDeadline(of: slot) else {
             return restart(slot, "it was started without a lease", now)
         }
-        let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
+        let successor = needed.compactMap { placing.works[$0]?.homeHost }.first { $0 != placing.host }
         // Kill the instance if another host has taken over, or if the deadline is so close that an extension might reach the
         // launcher too late.
         if written <= now + LeaseFile.readingDuration || successor != nil {

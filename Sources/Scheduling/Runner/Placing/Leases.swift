@@ -32,7 +32,7 @@ struct Leases {
 
     var hasInbox: Bool { !inbox.isEmpty }
 
-    var next: MonotonicTime? { all.values.map { max($0.next, savesAt) }.min() }
+    var nextDeadline: MonotonicTime? { all.values.map { max($0.nextDeadline, savesAt) }.min() }
 
     /// Returns the time until which a workload may run on this host, or nil if one of its leases isn't held.
     func deadline(of name: WorkloadName) -> MonotonicTime? {
@@ -40,13 +40,15 @@ struct Leases {
         return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
     }
 
-    mutating func follow(_ works: [WorkloadName: PlacedList.Work], host: String, at now: MonotonicTime) {
+    mutating func updateLeases(
+        _ works: [WorkloadName: PlacedWorkloadList.PlacedWorkload], host: String, at now: MonotonicTime
+    ) {
         all = all.filter { works[$0.key]?.placement.data.lease != nil }
         needed = [:]
         for (name, work) in works {
             guard let origin = work.placement.data.lease else { continue }
             if all[name]?.record.origin != origin {
-                let bytes = FileBytes.read(file(name), limit: 1 << 16, followsLink: false) ?? []
+                let bytes = FileBytes.read(recordPath(name), limit: 1 << 16, followsLink: false) ?? []
                 let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
                     $0.origin == origin ? $0 : nil
                 }
@@ -56,14 +58,14 @@ struct Leases {
             while let member = rest.popLast() {
                 guard needed[member.workload, default: []].insert(name).inserted else { continue }
                 rest += works.values.filter { $0.volumes.contains(where: member.volumes.contains) }
-                if member.home == host, !heldVolumes.isDisjoint(with: member.volumes) { all[name] = nil }
+                if member.homeHost == host, !heldVolumes.isDisjoint(with: member.volumes) { all[name] = nil }
             }
         }
     }
 
     /// Advances a lease. The step is discarded if its record can't be written.
-    fileprivate mutating func step(
-        _ name: WorkloadName, _ facts: Lease.Facts, _ message: LeaseMessage?, at now: MonotonicTime
+    fileprivate mutating func advanceLease(
+        _ name: WorkloadName, _ facts: Lease.HostConditions, _ message: LeaseMessage?, at now: MonotonicTime
     ) throws(RunnerFailure) {
         guard var lease = all[name] else { return }
         var facts = facts
@@ -73,8 +75,8 @@ struct Leases {
             guard now >= savesAt else { return }
             let former = savesAt
             savesAt = now + Limits.leaseRenewalInterval / 2
-            try makeOwnDirectory(paths.leasesDirectory)
-            try checked(FileBytes.replace(file(name), with: lease.record.item.encoded()))
+            try makePrivateDirectory(paths.leasesDirectory)
+            try withRunnerFailure(FileBytes.replace(recordPath(name), with: lease.record.item.encoded()))
             savesAt = former
         }
         all[name] = lease
@@ -97,39 +99,39 @@ struct Leases {
         }
     }
 
-    private func file(_ name: WorkloadName) -> String {
+    private func recordPath(_ name: WorkloadName) -> String {
         "\(paths.leasesDirectory)/\(name.namespace).\(name.name)"
     }
 }
 
-extension Placing {
+extension PlacementContext {
     /// Answers the other hosts, and renews this host's leases.
     ///
     /// - Parameter running: the workloads that have a process here.
     func renewLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
         let steps: [(name: WorkloadName, message: LeaseMessage?)] =
             leases.inbox.map { ($0.name, $0.message) }
-            + leases.all.filter { $0.value.next <= now || leases.isOutdated }.map { ($0.key, nil) }
+            + leases.all.filter { $0.value.nextDeadline <= now || leases.isOutdated }.map { ($0.key, nil) }
         leases.inbox = []
         for (name, message) in steps {
             guard var facts = leaseFacts(name, at: now) else { continue }
             facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
-            do throws(RunnerFailure) { try leases.step(name, facts, message, at: now) } catch {
+            do throws(RunnerFailure) { try leases.advanceLease(name, facts, message, at: now) } catch {
                 log("this host cannot vote on which host may run \(name): \(error)")
             }
         }
-        if let messages = leases.takeMessages(), store?.isReached == true { store?.publish(messages) }
+        if let messages = leases.takeMessages(), store?.isConnected == true { store?.publish(messages) }
         let statuses = leases.all.mapValues(\.status)
         guard statuses != facts.details.leases || leases.isOutdated else { return }
         (facts.details.leases, facts.leased, isOutdated) = (statuses, Set(leases.needed.keys), true)
     }
 
-    private func leaseFacts(_ name: WorkloadName, at now: MonotonicTime) -> Lease.Facts? {
+    private func leaseFacts(_ name: WorkloadName, at now: MonotonicTime) -> Lease.HostConditions? {
         guard let placement = works[name]?.placement, let record = leases.all[name]?.record else {
             return nil
         }
-        var facts = Lease.Facts(term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
-        let others = placer.others
+        var facts = Lease.HostConditions(term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
+        let others = placer.otherHostStatuses
         facts.witnesses = Set(
             others.filter { other in
                 seals.invitations[other.host]?.contains { $0.matches(name) } == false

@@ -9,14 +9,14 @@ import Workloads
 
 enum PublishedAddresses {
     /// Returns the first published address that this host doesn't have.
-    static func missing(for spec: WorkloadSpec) -> IPAddress? {
+    static func firstMissingAddress(for spec: WorkloadSpec) -> IPAddress? {
         guard IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = try? WorkloadConfiguration(canonical: spec.compiled)
         else { return nil }
-        return configuration.publish.compactMap(\.address).first { !isOwn($0) }
+        return configuration.publish.compactMap(\.address).first { !isLocalAddress($0) }
     }
 
-    private static func isOwn(_ address: IPAddress) -> Bool {
+    private static func isLocalAddress(_ address: IPAddress) -> Bool {
         guard let socket = Socket.bound(to: Endpoint(address, 0), .datagrams, isBlocking: true) else {
             return false
         }

@@ -6,27 +6,27 @@ import SystemIO
 import Workloads
 
 final class ResourceProbe {
-    private var pressure = PressureWatch()
+    private var pressure = PressureMonitor()
     private var measuresAt = MonotonicTime(nanoseconds: 0)
     private var volumesStamp: [ChangeStamp] = []
 
-    var isPressureRising: Bool { pressure.isRising }
+    var isPressureRising: Bool { pressure.isLastReadingBad }
 
     /// Makes the next measurement due.
-    func expire(at now: MonotonicTime) { measuresAt = now }
+    func forceMeasurement(at now: MonotonicTime) { measuresAt = now }
 
     /// Samples memory and disk pressure and detects changes to the volumes, if a measurement is due.
-    func measure(_ placing: Placing, at now: MonotonicTime) {
+    func measure(_ placing: PlacementContext, at now: MonotonicTime) {
         guard placing.store != nil, measuresAt <= now else { return }
         measuresAt = now + Limits.heartbeatInterval / 2
-        if case let stamp = VolumeUses.watchedPaths(placing.paths).map(ChangeStamp.init),
+        if case let stamp = VolumeUsageTimes.watchedPaths(placing.paths).map(ChangeStamp.init),
             stamp != volumesStamp
         {
             volumesStamp = stamp
             placing.store?.nextCheckAt = now
             placing.isOutdated = true
         }
-        pressure.note(PressureWatch.Reading(of: placing.paths), at: now)
+        pressure.record(PressureMonitor.Reading(of: placing.paths), at: now)
         if placing.facts.details.pressure != pressure.pressure {
             placing.facts.details.pressure = pressure.pressure
             placing.isOutdated = true

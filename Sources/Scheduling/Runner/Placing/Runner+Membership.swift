@@ -11,8 +11,8 @@ import Workloads
 extension Runner {
     /// Starts and manages the workload that holds the domain's store.
     func joinDomain() throws(RunnerFailure) {
-        try refuseIfDismissed()
-        let domain = try Placing(domain: files.paths, log: log)
+        try requireHostNotDismissed()
+        let domain = try PlacementContext(domain: files.paths, log: log)
         let configuration = """
             mesh: 1
             workload: \(WorkloadName.domainStore.name)
@@ -51,14 +51,14 @@ extension Runner {
         }
     }
 
-    func refuseIfDismissed() throws(RunnerFailure) {
+    func requireHostNotDismissed() throws(RunnerFailure) {
         checkDismissal(isUrgent: true)
-        if let reason = dismissal.current { throw RunnerFailure(reason.what, fix: reason.fix) }
+        if let reason = dismissal.current { throw RunnerFailure(reason.problemDescription, fix: reason.fix) }
     }
 
-    private func handleDismissal(_ reason: HostDismissal, at now: MonotonicTime) {
-        log("\(reason.what); \(reason.fix)")
-        hostAgent.end()
+    private func handleDismissal(_ reason: HostExclusionReason, at now: MonotonicTime) {
+        log("\(reason.problemDescription); \(reason.fix)")
+        hostAgent.stop()
         monitor.alerts.clearTroubles()
         leaveDomain()
         for entry in supervisor.kept.values where entry.placement.scope == .domain {
@@ -70,7 +70,7 @@ extension Runner {
             let next = PlacementOrder(
                 domain: nil, issuedAt: WallTime.current(),
                 subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
-            _ = try? own.accept(next.unsigned(), at: now)
+            _ = try? own.accept(next.encodedUnsigned(), at: now)
         }
     }
 }

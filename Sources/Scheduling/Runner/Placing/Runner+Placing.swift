@@ -24,15 +24,15 @@ extension Runner {
                 supervisor.checkHealthNow(of: entry.slot, at: now)
             }
             if dismissal.current == nil { gateway.reconcile(supervisor, own, placing, at: now) }
-            leases.enforce(supervisor, placing, at: now, restart: restart)
+            leases.enforceLeases(supervisor, placing, at: now, restart: restart)
             syncRuns(at: now)
-            var hasActed = place(own, at: now)
+            var hasActed = runPlacer(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
                 gateway.reportPorts(supervisor, placing, at: now)
                 publishInstances(placing, at: now)
-                hasActed = place(placing, at: now) || hasActed
-                own.meetNeeds(by: placing)
+                hasActed = runPlacer(placing, at: now) || hasActed
+                own.updateMetDependencies(by: placing)
                 relay.flush(placing, at: now)
                 if relay.resetStoreIfAhead(placing, at: now) {
                     execute(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
@@ -47,21 +47,21 @@ extension Runner {
                 admission.blockedSlots(supervisor, at: moment)
                 + leases.blockedSlots(supervisor, placing, at: now)
             supervisor.held.formUnion(blocked)
-            let orders = supervisor.orders(at: moment)
+            let orders = supervisor.dueActions(at: moment)
             execute(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
     }
 
-    private func place(_ placing: Placing, at now: MonotonicTime) -> Bool {
-        placing.fallBack(supervisor, at: now, log)
+    private func runPlacer(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
+        placing.rollBackFailedVersions(supervisor, at: now, log)
         let changed = placing.changed
         placing.changed = []
         if !changed.isEmpty { gateway.invalidate() }
         for name in changed {
             updateInPlace(name, placing, at: now)
             if let order = placing.order(of: name) {
-                supervisor.takeStopTimeout(of: order, in: placing.scope, at: now)
+                supervisor.applyStopTimeout(of: order, in: placing.scope, at: now)
             }
         }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
@@ -69,13 +69,13 @@ extension Runner {
             admission.beginRemoval(of: name, instance: instance)
         }
         if placing.scope == .domain {
-            if !shutdown.isActive { strandedChanges.claimMarked(supervisor, placing, at: now) }
+            if !shutdown.isActive { strandedChanges.claimReturningWorkloads(supervisor, placing, at: now) }
             prefetcher.updateMissingImages(of: changed, supervisor, placing)
             for name in changed { placing.refreshVolumeWriters(of: name, supervisor) }
         }
-        execute(supervisor.endPredecessors(at: now))
-        let launches = supervisor.launches(
-            in: placing.scope, reloading: reloads.slots, recording: admission.recordedWorkloads, at: now)
+        execute(supervisor.stopReplacedPredecessors(at: now))
+        let launches = supervisor.launchStates(
+            in: placing.scope, reloading: reloads.slots, recording: admission.workloadsBeingRecorded, at: now)
         let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
@@ -101,8 +101,8 @@ extension Runner {
     /// Records when a launcher's program starts, as opposed to preparation such as pulling an image.
     private func detectProgramStart(_ process: pid_t) {
         guard supervisor.begun[process] == nil,
-            PreparationRun.hasBegun(below: process) || instances.isOpenGateway(process),
-            instances.orders(of: process) != nil
+            PreparationRun.hasProgramStarted(below: process) || instances.isOpenGateway(process),
+            instances.commandSocketPath(of: process) != nil
         else { return }
         supervisor.begun[process] = MonotonicTime.current()
     }
@@ -115,11 +115,13 @@ extension Runner {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
-        if PreparationRun.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
+        if PreparationRun.hasProgramExited(below: process),
+            instances.configuration(of: process)?.isGateway != true
+        {
             supervisor.begun[process] = now
             return false
         }
-        if now - since < Limits.undecidedStartMaximum, ProgramActivity(below: process).isUndecided {
+        if now - since < Limits.undecidedStartMaximum, ProgramActivity(below: process).mayStillFailAtStartup {
             supervisor.begun[process] = MonotonicTime(
                 nanoseconds: now.nanoseconds - Limits.startedDuration.nanoseconds / 2)
             return false
@@ -129,7 +131,7 @@ extension Runner {
 
     /// Restarts instances that read a volume's frozen files after the real volume has moved to this host, because a running
     /// program keeps its old mount.
-    private func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
+    private func restartFrozenReaders(_ placing: PlacementContext, at now: MonotonicTime) {
         placing.frozenReaders.removeOutdated(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
             log("restarting \(slot): volume \(volume) has moved to this host")
@@ -140,7 +142,8 @@ extension Runner {
     // MARK: Starting instances
 
     private func assign(
-        _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
+        _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: PlacementContext,
+        at now: MonotonicTime
     ) {
         let entry = supervisor.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
@@ -162,14 +165,16 @@ extension Runner {
         if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
         history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
-        execute(supervisor.keep(spec, as: slot.number, by: placement, at: now))
+        execute(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
         // `mesh restart` runs a scheduled workload immediately.
-        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { execute(supervisor.restart(slot, at: now)) }
+        if spec.schedule.isSet, entry?.matchesRestartCounter(turn) == false {
+            execute(supervisor.restart(slot, at: now))
+        }
     }
 
     /// Applies a new order to the instances that need no restart for it.
-    private func updateInPlace(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
+    private func updateInPlace(_ name: WorkloadName, _ placing: PlacementContext, at now: MonotonicTime) {
         guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
@@ -177,7 +182,7 @@ extension Runner {
         where entry.placement.scope == placing.scope && entry.isWanted && entry.spec != spec {
             guard
                 entry.placement.version == version
-                    || entry.spec.launchVersion == spec.launchVersion && entry.isOfTurn(turn)
+                    || entry.spec.launchVersion == spec.launchVersion && entry.matchesRestartCounter(turn)
             else { continue }
             var placement = entry.placement
             placement.version = version
@@ -199,51 +204,54 @@ extension Runner {
         throws(RunnerFailure)
     {
         try carriedVolumes.writeFiles(of: spec, own, placing)
-        try files.at(number).save(spec, isWanted: true, by: placement)
-        CompiledFile.keep(spec, files.at(number))
+        try files.forInstance(number).save(spec, isWanted: true, by: placement)
+        CompiledFile.save(spec, files.forInstance(number))
     }
 
     // MARK: Stopping instances
 
-    private func stop(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
+    private func stop(_ slot: Slot, because why: String, _ placing: PlacementContext, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
         log("stopping \(slot) on this host: \(why)")
-        let isStop = placing.works[slot.workload]?.isWanted == false
+        let isStop = placing.works[slot.workload]?.shouldRun == false
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         stop(entry, isStop: isStop, at: now)
         // Predecessors and overlapping scheduled runs stop with the last regular instance.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
-        guard entries.allSatisfy(\.isExtra) else { return }
+        guard entries.allSatisfy(\.isExtraInstance) else { return }
         for entry in entries { stop(entry, isStop: false, at: now) }
     }
 
     func stop(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
         // If the runner exits before the program, the next runner finishes the stop.
-        try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
-        execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
+        try? files.forInstance(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
+        execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.stopAndRemove(entry.slot, at: now))
     }
 
     /// Removes stopped instances whose workload was removed, or is running again without them.
-    private func removeStopped(_ placing: Placing, at now: MonotonicTime) {
+    private func removeStopped(_ placing: PlacementContext, at now: MonotonicTime) {
         for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
             let isRemoved = placing.placer.specs[name]?.isRemoved == true
-            guard isRemoved || placing.works[name]?.isWanted == true && !placing.placer.mayGet(entry.slot)
+            guard
+                isRemoved
+                    || placing.works[name]?.shouldRun == true
+                        && !placing.placer.isAssignedHereOrOpen(entry.slot)
             else {
                 continue
             }
-            execute(supervisor.forget(entry.slot, at: now))
+            execute(supervisor.stopAndRemove(entry.slot, at: now))
         }
     }
 
     // MARK: Status
 
     /// Lists the instances in the host status, for `mesh ps` on other hosts.
-    private func publishInstances(_ placing: Placing, at now: MonotonicTime) {
+    private func publishInstances(_ placing: PlacementContext, at now: MonotonicTime) {
         let shown = placing.facts.details.instances
         let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
         let wall = WallTime.current()
@@ -254,7 +262,7 @@ extension Runner {
             entry in
             var report = entry.report(at: now)
             report.lastEnd = entry.lastEnd?.withoutOutput ?? ""
-            if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
+            if report.state != .stopped { report.nextRun = timetable.nextStartTime(of: report.workload) }
             return InstanceStatus(report, at: wall, after: former[entry.slot])
         }
         if instances != shown {
@@ -267,7 +275,9 @@ extension Runner {
 extension InstanceSupervisor.Kept {
     /// Returns whether the instance's version matches the restart counter `turn`, which means that no `mesh restart` has happened
     /// since.
-    fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
+    fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
+        spec.version(turn: turn) == placement.version
+    }
 }
 
 extension ProcessEnd {

@@ -29,12 +29,12 @@ struct DomainRuns {
     }
 }
 
-extension Placing {
+extension PlacementContext {
     /// Updates the ledger after a workload's order has changed.
     func trackRun(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
-        runs.ledger.follow(run, of: name)
-        if run != nil { for status in placer.others { runs.ledger.hear(status) } }
+        runs.ledger.setCurrentRun(run, of: name)
+        if run != nil { for status in placer.otherHostStatuses { runs.ledger.mergeRecords(status) } }
     }
 
     /// Writes changed run records to disk and into the host status.
@@ -60,11 +60,11 @@ extension Runner {
         let wall = WallTime.current()
         for entry in supervisor.kept.values where entry.spec.restart != .always && placing.isCurrent(entry) {
             if let state = entry.runState, !entry.run.wasEndedByShutdown {
-                placing.runs.ledger.note(
+                placing.runs.ledger.recordState(
                     state, failures: entry.run.failures, of: entry.slot, on: placing.host, at: wall)
             }
             guard !entry.spec.schedule.isSet, let record = placing.runs.ledger[entry.slot],
-                let end = supervisor.follow(
+                let end = supervisor.applyRunRecord(
                     record, in: entry.slot, age: record.time.duration(until: wall), at: now)
             else { continue }
             log("not starting \(entry.slot): it already ran on \(record.host)")
@@ -75,8 +75,10 @@ extension Runner {
 
     /// Persists and publishes the run's record before the program starts.
     func recordRunStart(of entry: InstanceSupervisor.Kept) {
-        guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtra else { return }
-        placing.runs.ledger.note(.begun, of: entry.slot, on: placing.host, at: WallTime.current())
+        guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtraInstance else {
+            return
+        }
+        placing.runs.ledger.recordState(.begun, of: entry.slot, on: placing.host, at: WallTime.current())
         placing.publishRuns()
     }
 
@@ -87,14 +89,14 @@ extension Runner {
             entry.spec.restart != .always
         else { return }
         // Note the shutdown, because a server that the host's shutdown stops exits with 0 and would look like a completed job.
-        if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isNear {
+        if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isInProgress {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
         let isInterrupted: Bool = entry.phase.isEnding && end != .expired && !shutdown.isActive
-        guard isInterrupted || !end.isOfProgram && end != .unseen, let record = placing.runs.ledger[slot],
+        guard isInterrupted || !end.isProgramResult && end != .unseen, let record = placing.runs.ledger[slot],
             record.state == .begun, record.host == placing.host
         else { return }
-        placing.runs.ledger.note(.open, of: slot, on: placing.host, at: WallTime.current())
+        placing.runs.ledger.recordState(.open, of: slot, on: placing.host, at: WallTime.current())
         placing.publishRuns()
     }
 
@@ -106,7 +108,7 @@ extension Runner {
     func syncScheduledRuns(at wall: WallTime) -> Set<WorkloadName> {
         guard let placing else { return [] }
         let entries: [InstanceSupervisor.Kept] = supervisor.kept.values.filter {
-            $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtra
+            $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtraInstance
                 && $0.spec.placement.count != .eachHost
         }
         for (name, own) in Dictionary(grouping: entries, by: \.slot.workload) {
@@ -116,7 +118,7 @@ extension Runner {
             }
         }
         let now = MonotonicTime.current()
-        placing.placer.stayAwake(at: now)
+        placing.placer.detectSuspension(at: now)
         let isBehind: Bool =
             !entries.isEmpty && !(placing.isSynced(at: now) && placing.placer.hasCaughtUp(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
@@ -128,8 +130,8 @@ extension Runner {
     func recordScheduledRun(of name: WorkloadName, at wall: WallTime) {
         guard let placing else { return }
         for entry in supervisor.instances(of: name)
-        where entry.placement.scope == .domain && entry.isWanted && !entry.isExtra {
-            placing.runs.ledger.note(.open, time: wall, of: entry.slot, on: placing.host, at: wall)
+        where entry.placement.scope == .domain && entry.isWanted && !entry.isExtraInstance {
+            placing.runs.ledger.recordState(.open, time: wall, of: entry.slot, on: placing.host, at: wall)
         }
         placing.publishRuns()
     }

@@ -45,11 +45,11 @@ final class ShutdownSequence {
     var allowsScheduling: Bool { step == nil }
     var isDone: Bool { step == .done }
 
-    func begin(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) {
+    func begin(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime) {
         handoverDeadline = now + Limits.handOverDuration
         let names: [String] = movableContainers(supervisor).map(\.description)
         guard !names.isEmpty,
-            let process = launch.runGroup(
+            let process = launch.runInProcessGroup(
                 mesh: [MeshPaths.ownFilesSubcommand] + names, with: launch.commandVariables)
         else {
             placing?.isShuttingDown = true
@@ -69,9 +69,11 @@ final class ShutdownSequence {
 
     /// Returns when `advance` must next be called. A timer is needed because a host that isn't connected to its store gets no
     /// heartbeats to wake it.
-    func next(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
+    func nextDeadline(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
 
-    func advance(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime) -> Action? {
+    func advance(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime)
+        -> Action?
+    {
         guard let handoverDeadline else { return nil }
         switch step {
         case .marking(let process, let until)?:
@@ -88,7 +90,9 @@ final class ShutdownSequence {
             placing?.isShuttingDown = true
             step = nil
         case nil:
-            guard announce(supervisor, placing, at: now), isHandedOver(placing, at: now) else { return nil }
+            guard isAnnouncementComplete(supervisor, placing, at: now), isHandedOver(placing, at: now) else {
+                return nil
+            }
             guard hasCopiedVolumes(placing) else { return finish() }
             step = .endingPrograms
             return .stopAllButStore
@@ -96,7 +100,7 @@ final class ShutdownSequence {
             guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
             else { return nil }
             guard
-                let process = launch.runGroup(
+                let process = launch.runInProcessGroup(
                     mesh: [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
             else { return finish() }
             let until: MonotonicTime = min(
@@ -118,15 +122,17 @@ final class ShutdownSequence {
         return .stopAll
     }
 
-    private func hasCopiedVolumes(_ placing: Placing?) -> Bool {
+    private func hasCopiedVolumes(_ placing: PlacementContext?) -> Bool {
         guard let placing else { return false }
         return placing.works.values.contains {
-            $0.home == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
+            $0.homeHost == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
         }
     }
 
     /// Returns whether the wait for the other hosts to learn of the shutdown is over.
-    private func announce(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime)
+    private func isAnnouncementComplete(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
+    )
         -> Bool
     {
         let hasMovableWork: Bool = supervisor.kept.values.contains {
@@ -140,20 +146,22 @@ final class ShutdownSequence {
         return current.advance(
             isWritten: isSynced && placer.hostStatus.duty == .drained && !placing.hasUnpublishedStatus,
             isAlone: isSynced && placer.hasCaughtUp(at: now)
-                && !placer.others.contains { placer.isAlive($0.host, at: now) },
+                && !placer.otherHostStatuses.contains { placer.isAlive($0.host, at: now) },
             lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
     /// Returns whether the handover is over, because no other host will accept any remaining instance or the deadline has passed.
-    private func isHandedOver(_ placing: Placing?, at now: MonotonicTime) -> Bool {
+    private func isHandedOver(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
             return true
         }
         let placer = placing.placer
         return !placer.hostStatus.assignments.contains { slot, claim in
-            !claim.isOver && !placing.facts.details.returning.contains(slot.workload)
-                && placing.works[slot.workload]?.home.isEmpty == true
-                && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
+            !claim.hasFinishedRun && !placing.facts.details.returning.contains(slot.workload)
+                && placing.works[slot.workload]?.homeHost.isEmpty == true
+                && placer.hostResponses(to: slot.workload).contains {
+                    $0.host != placing.host && $0.runsOrCouldRun
+                }
         }
     }
 }

@@ -16,7 +16,9 @@ struct StartupHold {
     /// The maximum delay, after which a host that can't reach the domain starts with the orders that it has.
     private static let waitMaximum: MonotonicTime.Duration = .seconds(10)
 
-    mutating func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: Placing?, at now: MonotonicTime)
+    mutating func blockedSlots(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
+    )
         -> [Slot]
     {
         if slots == nil {
@@ -28,8 +30,8 @@ struct StartupHold {
         }
         guard let due = end else { return [] }
         // Wait a moment after the first heartbeat, because orders travel separately and may arrive later.
-        if let placing, placing.isSynced(at: now), !placing.placer.hasHeardNobody {
-            end = min(due, placing.placer.others.isEmpty ? now : now + Limits.meetingDuration)
+        if let placing, placing.isSynced(at: now), !placing.placer.hasReceivedNoHeartbeats {
+            end = min(due, placing.placer.otherHostStatuses.isEmpty ? now : now + Limits.meetingDuration)
         }
         if let due = end, now < due { return slots ?? [] }
         end = nil

@@ -16,14 +16,14 @@ final class StoreConnection {
     private(set) var token: UInt64?
     /// Whether updates are waiting for space in the socket's buffer.
     private(set) var isBacklogged = false
-    private var storeClock: StoreClock
-    private var nodeNotice = NodeNotice()
+    private var storeClock: StoreClockSkewDetector
+    private var nodeNotice = NodeZoneNotifier()
 
     init(paths: MeshPaths, poller: EventPoller, log: @escaping (String) -> Void) {
         self.paths = paths
         self.poller = poller
         self.log = log
-        storeClock = StoreClock(paths)
+        storeClock = StoreClockSkewDetector(paths)
     }
 
     func attach(_ token: UInt64) { self.token = token }
@@ -31,11 +31,11 @@ final class StoreConnection {
     func detach() { token = nil }
 
     /// Sends the pending updates to the relay.
-    func flush(_ placing: Placing, at now: MonotonicTime) {
+    func flush(_ placing: PlacementContext, at now: MonotonicTime) {
         guard let token, case .client(let client)? = poller.sources[token] else { return }
-        if placing.isSynced(at: now) { nodeNotice.tell(placing.zone, paths) }
+        if placing.isSynced(at: now) { nodeNotice.sendZone(placing.zone, paths) }
         // While the relay's socket is full, updates stay queued in the runner, where newer ones replace them.
-        isBacklogged = placing.store?.hasUpdates == true && !client.hasRoom
+        isBacklogged = placing.store?.hasUpdates == true && !client.isWritable
         guard !isBacklogged else { return }
         let updates = placing.takeUpdates()
         if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
@@ -49,8 +49,8 @@ final class StoreConnection {
         }
     }
 
-    /// Returns true if the caller has to restart the replica, which then starts empty (see `StoreClock`).
-    func resetStoreIfAhead(_ placing: Placing, at now: MonotonicTime) -> Bool {
+    /// Returns true if the caller has to restart the replica, which then starts empty (see `StoreClockSkewDetector`).
+    func resetStoreIfAhead(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
         guard !storeClock.startsEmpty, storeClock.isAhead(of: WallTime.current()),
             let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval
         else { return false }
@@ -69,7 +69,7 @@ final class StoreConnection {
                     throw RunnerFailure("\(error)", fix: "remove \(directory)")
                 }
             }
-            storeClock.forget()
+            storeClock.reset()
         }
         storeClock.noteWrite(at: WallTime.current())
     }

@@ -15,7 +15,7 @@ import Workloads
 
 struct StoreRelay {
     /// The kind of reply that is expected on the command connection. Replies arrive in the order of the requests.
-    private enum Expected {
+    private enum ExpectedReply {
         case nothing
         case value(key: [UInt8])
         case keys
@@ -28,7 +28,7 @@ struct StoreRelay {
     private var replies = RedisReplies()
     private var messages = RedisReplies()
     private var incoming: [UInt8] = []
-    private var expected: [Expected] = []
+    private var expected: [ExpectedReply] = []
     /// The keys that are being read, and whether each has changed again since. One further read then covers all of its changes.
     private var reads: [[UInt8]: Bool] = [:]
     /// The buffered output of one loop iteration, which is sent in a single write to each side.
@@ -38,7 +38,7 @@ struct StoreRelay {
     static func run(_ socket: String) -> Int32 {
         guard var relay = StoreRelay(socket) else { return 1 }
         Confinement.log(Confinement.enterAsParser())
-        return relay.work()
+        return relay.runEventLoop()
     }
 
     private init?(_ path: String) {
@@ -53,10 +53,10 @@ struct StoreRelay {
         }
     }
 
-    private mutating func work() -> Int32 {
-        tell(.relay)
-        tell(.told(key: SharedStore.routeKey, value: []))
-        ask(["CONFIG", "SET", "notify-keyspace-events", "K$g"], .nothing)
+    private mutating func runEventLoop() -> Int32 {
+        enqueueForRunner(.relay)
+        enqueueForRunner(.told(key: SharedStore.routeKey, value: []))
+        enqueueCommand(["CONFIG", "SET", "notify-keyspace-events", "K$g"], .nothing)
         guard flush(),
             send(events, RedisReplies.command([Array("PSUBSCRIBE".utf8), Array("__keyspace@0__:*".utf8)])),
             send(events, RedisReplies.command([Array("SUBSCRIBE".utf8), Array(SharedStore.beatKey.utf8)]))
@@ -68,24 +68,24 @@ struct StoreRelay {
             if polled[1].isReady {
                 guard let piece = Socket.receive(from: commands) else { return 1 }
                 replies.add(piece[...])
-                while let reply = try? replies.next() { guard take(reply) else { return 1 } }
+                while let reply = try? replies.next() { guard handleReply(reply) else { return 1 } }
             }
             if polled[2].isReady {
                 guard let piece = Socket.receive(from: events) else { return 1 }
                 messages.add(piece[...])
                 while let message = try? messages.next() {
-                    guard hear(message) else { return 1 }
+                    guard handleNotification(message) else { return 1 }
                     // List the keys only once the subscription is confirmed, so that no change is missed between reading and listening.
                     if !isListening, ServiceCall.isConfirmation(message, of: "subscribe") {
                         isListening = true
-                        ask(["KEYS", "*"], .keys)
+                        enqueueCommand(["KEYS", "*"], .keys)
                     }
                 }
             }
             if polled[0].isReady {
                 guard let piece = Socket.receive(from: runner) else { return 0 }
                 incoming += piece
-                guard (try? takeOrders()) == true else { return 1 }
+                guard (try? forwardRunnerWrites()) == true else { return 1 }
             }
         }
         return 1
@@ -93,27 +93,27 @@ struct StoreRelay {
 
     // MARK: Input from the shared state
 
-    private mutating func take(_ reply: RedisReplies.Reply) -> Bool {
+    private mutating func handleReply(_ reply: RedisReplies.Reply) -> Bool {
         guard !expected.isEmpty else { return false }
         switch (expected.removeFirst(), reply) {
         case (.value(let key), _):
             if case .text(let value) = reply {
-                tell(.told(key: String(decoding: key, as: UTF8.self), value: value))
+                enqueueForRunner(.told(key: String(decoding: key, as: UTF8.self), value: value))
             }
             if reads.removeValue(forKey: key) == true { read(key) }
         case (.keys, .list(let keys)):
             for case .text(let key) in keys { read(key) }
-            ask(["PING"], .end)
-        case (.end, _): tell(.told(key: "", value: []))
+            enqueueCommand(["PING"], .end)
+        case (.end, _): enqueueForRunner(.told(key: "", value: []))
         default: break
         }
         return true
     }
 
-    private mutating func hear(_ message: RedisReplies.Reply) -> Bool {
+    private mutating func handleNotification(_ message: RedisReplies.Reply) -> Bool {
         guard case .list(let parts) = message, case .text(let kind)? = parts.first else { return false }
         if kind == Array("message".utf8), parts.count == 3, case .text(let beat) = parts[2] {
-            tell(.told(key: SharedStore.beatKey, value: beat))
+            enqueueForRunner(.told(key: SharedStore.beatKey, value: beat))
         } else if kind == Array("pmessage".utf8), parts.count == 4, case .text(let channel) = parts[2],
             let colon = channel.firstIndex(of: UInt8(ascii: ":"))
         {
@@ -130,14 +130,14 @@ struct StoreRelay {
         toState += RedisReplies.command([Array("GET".utf8), key])
     }
 
-    private mutating func ask(_ words: [String], _ reply: Expected) {
+    private mutating func enqueueCommand(_ words: [String], _ reply: ExpectedReply) {
         expected.append(reply)
         toState += RedisReplies.command(words.map { Array($0.utf8) })
     }
 
     // MARK: Input from the runner
 
-    private mutating func takeOrders() throws -> Bool {
+    private mutating func forwardRunnerWrites() throws -> Bool {
         while let body = try LengthPrefix.takeFrame(from: &incoming, atMost: Limits.runnerFrameBytesMaximum) {
             guard case .tell(let key, let value) = try RunnerAnswer(canonical: body) else { return false }
             expected.append(.nothing)
@@ -147,7 +147,9 @@ struct StoreRelay {
         return true
     }
 
-    private mutating func tell(_ request: RunnerRequest) { toRunner += LengthPrefix.frame(request.encoded()) }
+    private mutating func enqueueForRunner(_ request: RunnerRequest) {
+        toRunner += LengthPrefix.frame(request.encoded())
+    }
 
     private mutating func flush() -> Bool {
         defer { (toState, toRunner) = ([], []) }

@@ -18,7 +18,7 @@ struct TrustOnDisk {
 
     /// Returns the current trust bundle and revocations, rereading the files if they have changed.
     mutating func current() throws(RunnerFailure) -> OrderTrust {
-        let paths = paths.withDomain
+        let paths = paths.withCurrentDomain
         let found = ([paths.trustBundleFile] + paths.policyFiles).map(ChangeStamp.init)
         if found == stamp, let trust { return trust }
         guard
@@ -43,7 +43,7 @@ struct TrustOnDisk {
 extension MeshPaths {
     /// These paths with the domain directory resolved again, because a system-wide node may be installed or removed while a
     /// runner is running.
-    var withDomain: MeshPaths {
+    var withCurrentDomain: MeshPaths {
         var paths = self
         if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
             paths.domain = MeshPaths.systemDomain

@@ -7,15 +7,17 @@ import SystemIO
 import Workloads
 
 final class UsageSampler {
-    private var watch = UsageWatch()
+    private var watch = UsageAverager()
     /// When to sample next, or nil if no instance is autoscaled.
     private(set) var next: MonotonicTime?
 
-    func sample(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?, at now: MonotonicTime)
-    {
+    func sample(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
+        at now: MonotonicTime
+    ) {
         let entries = supervisor.kept.values.filter { $0.spec.placement.range != nil }
         guard !entries.isEmpty else {
-            if next != nil { (watch, next) = (UsageWatch(), nil) }
+            if next != nil { (watch, next) = (UsageAverager(), nil) }
             return
         }
         guard next.map({ $0 <= now }) ?? true else { return }
@@ -28,9 +30,9 @@ final class UsageSampler {
                 continue
             }
             seen.insert(entry.slot)
-            watch.note(entry.slot, process, ProcessUsage(below: process), at: now)
+            watch.addSample(entry.slot, process, ProcessUsage(below: process), at: now)
         }
-        watch.keep(only: seen)
+        watch.retainSamples(only: seen)
         own.placer.usages = watch.usages
         placing?.placer.usages = watch.usages.filter {
             supervisor.kept[$0.key]?.placement.scope == .domain

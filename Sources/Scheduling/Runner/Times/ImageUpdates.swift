@@ -24,17 +24,17 @@ final class ImageUpdates {
         updateTimeFile = "\(paths.state)/updates-\(scope.rawValue)"
     }
 
-    var next: WallTime? { timetable.next }
+    var nextUpdateTime: WallTime? { timetable.next }
 
     /// Sets a workload's update schedule from its deployment order.
     ///
     /// - Parameter order: nil if the workload is stopped or removed.
     func schedule(_ name: WorkloadName, by order: PlacementOrder?) {
-        let schedule = order?.spec.map { $0.zoned($0.placement.update) } ?? Schedule()
+        let schedule = order?.spec.map { $0.withProgramTimeZone($0.placement.update) } ?? Schedule()
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
-        timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
+        timetable.setSchedule(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
         // Kill an update whose workloads were all stopped or removed, because an unresponsive registry would keep it, and so the
         // runner, alive for minutes.
         guard order == nil, let (process, names) = running else { return }
@@ -42,13 +42,15 @@ final class ImageUpdates {
         if names == [name] { kill(-process, SIGKILL) }
     }
 
-    func startDue(_ placing: Placing, _ launch: Launch, _ poller: EventPoller, at now: MonotonicTime) {
+    func startDue(_ placing: PlacementContext, _ launch: Launch, _ poller: EventPoller, at now: MonotonicTime)
+    {
         guard placing.isSynced(at: now) else { return }
-        let names = timetable.due(at: WallTime.current(), TimeZones.offset)
-        if !names.isEmpty { TimeFile.note(WallTime.current(), in: updateTimeFile) }
+        let names = timetable.takeDueWorkloads(at: WallTime.current(), TimeZones.offset)
+        if !names.isEmpty { TimeFile.write(WallTime.current(), in: updateTimeFile) }
         for name in names {
             let origin = placing.order(of: name)?.origin?.host
-            if placing.scope == .host || placing.placer.updater(of: name, preferring: origin) == placing.host
+            if placing.scope == .host
+                || placing.placer.imageUpdateHost(of: name, preferring: origin) == placing.host
             {
                 pending.insert(name)
             } else {
@@ -61,13 +63,15 @@ final class ImageUpdates {
         guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
         let words = ["image", "update", "--once"] + places + due.map(\.description)
-        guard let process = launch.runGroup(mesh: words, with: first.inheritedEnvironment) else { return }
+        guard let process = launch.runInProcessGroup(mesh: words, with: first.inheritedEnvironment) else {
+            return
+        }
         running = (process, due)
         let pidfd = mesh_pidfd_open(process)
         poller.watch(pidfd, as: .update(placing, pidfd: pidfd))
     }
 
-    func handleExit(_ placing: Placing) {
+    func handleExit(_ placing: PlacementContext) {
         guard let (process, names) = running else { return }
         ChildProcess.wait(for: process)
         running = nil
@@ -81,10 +85,10 @@ final class ImageUpdates {
     }
 
     /// Publishes an update's result for `mesh ps` on every host.
-    private func publishResult(_ failure: String?, updating name: WorkloadName, _ placing: Placing) {
-        placing.facts.setbacks.removeAll { $0.workload == name && !$0.hasReplaced }
+    private func publishResult(_ failure: String?, updating name: WorkloadName, _ placing: PlacementContext) {
+        placing.facts.setbacks.removeAll { $0.workload == name && !$0.wasOrderReplaced }
         if let failure, let version = placing.works[name]?.version {
-            placing.facts.setbacks.append(Setback(name, version: version, .notUpdated(failure)))
+            placing.facts.setbacks.append(DeploymentSetback(name, version: version, .notUpdated(failure)))
         }
         placing.isOutdated = true
     }

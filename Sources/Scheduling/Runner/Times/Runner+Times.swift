@@ -12,13 +12,13 @@ import Workloads
 extension Runner {
     /// Tracks a spec's schedule from now, or from where the previous runner stopped.
     func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
-        let schedule = spec.zoned(spec.schedule)
+        let schedule = spec.withProgramTimeZone(spec.schedule)
         let now = WallTime.current()
-        let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
+        let isNew = timetable.setSchedule(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
         // Storing the time lets the next runner catch up on missed runs.
         guard isNew, last == nil else { return }
         for entry in supervisor.instances(of: spec.workload) {
-            files.at(entry.slot.number).note(now, of: spec.workload)
+            files.forInstance(entry.slot.number).saveScheduleTime(now, of: spec.workload)
         }
     }
 
@@ -27,52 +27,54 @@ extension Runner {
         let now = WallTime.current()
         guard timetable.next != nil else { return }
         let waiting: Set<WorkloadName> = syncScheduledRuns(at: now)
-        for name in timetable.due(at: now, but: waiting, TimeZones.offset) {
+        for name in timetable.takeDueWorkloads(at: now, but: waiting, TimeZones.offset) {
             recordScheduledRun(of: name, at: now)
-            for entry in supervisor.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
-            let (orders, isLeftOut) = supervisor.timeCame(for: name, at: MonotonicTime.current())
+            for entry in supervisor.instances(of: name) {
+                files.forInstance(entry.slot.number).saveScheduleTime(now, of: name)
+            }
+            let (orders, isLeftOut) = supervisor.startScheduledRun(for: name, at: MonotonicTime.current())
             if isLeftOut { log("skipping a scheduled run of \(name): still running") }
             execute(orders)
         }
     }
 
     /// Returns when the schedules must next be checked. The wait is at most a minute, because the wall clock may be set meanwhile.
-    func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
+    func nextScheduleCheck(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isSynced(at: now) && !shutdown.isActive }
         // Poll at 250 ms while runs wait for the other hosts' statuses, because those runs are already due.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
-        return ([timetable.next] + heard.map(\.updates.next)).compactMap { $0 }.min()
+        return ([timetable.next] + heard.map(\.updates.nextUpdateTime)).compactMap { $0 }.min()
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
     }
 
-    func reports() -> [ManagedWorkload] {
+    func instanceReports() -> [ManagedWorkload] {
         supervisor.kept.values.sorted { $0.slot < $1.slot }.map { entry in
             var report = entry.report(at: MonotonicTime.current())
-            if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
-            report.scale = scale(of: report)
+            if report.state != .stopped { report.nextRun = timetable.nextStartTime(of: report.workload) }
+            report.scale = scaleDescription(of: report)
             return report
         }
     }
 
     /// Returns a workload's autoscaled instance count and the reason for it, for display.
-    private func scale(of entry: ManagedWorkload) -> String {
+    private func scaleDescription(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
-        return (entry.isPlaced ? placing : own)?.placer.scale(of: entry.workload) ?? ""
+        return (entry.isPlaced ? placing : own)?.placer.scalingDescription(of: entry.workload) ?? ""
     }
 }
 
 extension ManagedFiles {
     /// Stores the time up to which the workload's schedule was followed.
-    func note(_ time: WallTime, of name: WorkloadName) {
-        TimeFile.note(time, in: directory(name) + "/time")
+    func saveScheduleTime(_ time: WallTime, of name: WorkloadName) {
+        TimeFile.write(time, in: directory(name) + "/time")
     }
 
-    func time(of name: WorkloadName) -> WallTime? { TimeFile.time(in: directory(name) + "/time") }
+    func scheduleTime(of name: WorkloadName) -> WallTime? { TimeFile.time(in: directory(name) + "/time") }
 }
 
 extension WorkloadSpec {
     /// Returns `times` with the program's time zone (`TZ`), unless the schedule names a zone itself.
-    func zoned(_ times: Schedule) -> Schedule {
+    func withProgramTimeZone(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
         let zone = inheritedEnvironment.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
@@ -83,7 +85,7 @@ extension WorkloadSpec {
 
 /// Reads and writes a file that holds one timestamp, in milliseconds since 1970.
 enum TimeFile {
-    static func note(_ time: WallTime, in path: String) {
+    static func write(_ time: WallTime, in path: String) {
         try? FileBytes.replace(path, with: Array("\(time.milliseconds)".utf8))
     }
 

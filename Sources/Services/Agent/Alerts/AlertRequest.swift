@@ -74,7 +74,7 @@ struct AlertRequest {
             lines = ["This problem ended at \(end.shortText), after \(duration)."]
         } else {
             let subject =
-                trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "
+                trouble.kind.concernsService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "
             let command =
                 switch trouble.kind {
                 case .hostLost: "mesh hosts"
@@ -149,7 +149,7 @@ struct AlertRequest {
     }
 }
 
-extension Trouble {
+extension AlertCondition {
     package var json: JSON {
         .object([
             "kind": .text(kind.rawValue), "name": name.isEmpty ? .null : .text(name), "host": .text(host),

@@ -19,19 +19,19 @@ struct DomainTroubles {
             let own = view.status(of: view.list.host)
         else { return }
         nextLookAt = MonotonicTime.millisecondsExcludingSuspend() + DomainTroubles.intervalMilliseconds
-        var troubles: [Trouble] = []
+        var troubles: [AlertCondition] = []
         // Only the first live host reports the services that no host runs, so that each is reported once.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {
             troubles += try PendingWorkload.all(domain).map {
-                Trouble(
+                AlertCondition(
                     .waiting, "\($0.workload)", on: "",
                     "not running on any host; see mesh ps for the reason and the fix")
             }
         }
         troubles += VolumeSplit.all(in: view.list.works).filter { $0.hosts.contains(own.host) }.map {
-            Trouble(
+            AlertCondition(
                 .severalHomes, $0.volume, on: "",
                 "its services write to different data on \($0.hosts.joined(separator: " and ")); see mesh check"
             )
@@ -40,7 +40,7 @@ struct DomainTroubles {
         for line in protected.isEmpty ? [] : LossForecast(losing: own, protected, view).lines {
             guard let unmet = line.unmet else { continue }
             troubles.append(
-                Trouble(
+                AlertCondition(
                     unmet == .takeover ? .takeover : .copy, "\(line.workload)", on: "",
                     "not protected as configured against the loss of \(own.host); see mesh check"))
         }

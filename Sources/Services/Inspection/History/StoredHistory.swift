@@ -52,7 +52,7 @@ package struct StoredHistory {
                 damaged.append("\(directory)/\(name)")
                 continue
             }
-            page.open(by: reader)
+            page.decryptOutputs(by: reader)
             if page.isSealed { sealed.insert(host) }
             for entry in page.entries where found[entry.identity]?.count ?? 0 < entry.count {
                 found[entry.identity] = entry
@@ -79,7 +79,7 @@ extension StoredHistory.Event {
     }
 
     package var text: String {
-        entry.wording
+        entry.displayText
             + (entry.count < 2
                 ? ""
                 : entry.first == entry.time

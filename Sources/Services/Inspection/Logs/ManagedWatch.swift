@@ -37,11 +37,11 @@ struct ManagedWatch {
         let domain = try DomainHosts(runner)
         let told =
             try domain?.all().flatMap { $0.hostStatus.details.instances ?? [] }.map {
-                $0.row(at: KeyFiles.now())
+                $0.managedWorkload(at: KeyFiles.now())
             }
             ?? []
         let rows = Dictionary(grouping: try runner.list() + told, by: \.workload)
-        let wanted = try domain?.placed().works.filter(\.isWanted).map(\.workload) ?? []
+        let wanted = try domain?.placed().works.filter(\.shouldRun).map(\.workload) ?? []
         return (wanted + rows.keys).filter { selection.matches($0.description) }.contains { name in
             rows[name]?.contains { $0.nextRun != nil || $0.state != .ended && $0.state != .stopped } ?? true
         }

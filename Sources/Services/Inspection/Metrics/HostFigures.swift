@@ -30,12 +30,14 @@ package struct HostFigures {
         }
     }
 
-    private var troubles: [Trouble] { runner == nil ? [] : (try? StoredAlerts(paths))?.status.troubles ?? [] }
+    private var troubles: [AlertCondition] {
+        runner == nil ? [] : (try? StoredAlerts(paths))?.status.troubles ?? []
+    }
 
     /// The `machine` member of `mesh top --json`.
     var json: JSON {
         let usage = HostUsage(diskOf: paths.state)
-        var reading = PressureWatch.Reading()
+        var reading = PressureMonitor.Reading()
         reading.read(memory: usage.memory, stalls: usage.stalls)
         func number(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
         return .object([

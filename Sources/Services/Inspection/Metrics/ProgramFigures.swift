@@ -37,7 +37,7 @@ package struct ProgramFigures {
             "memory_limit_bytes": limit(limits?.memory),
             "restarts": kept.map { .number(Int(clamping: $0.restarts)) } ?? .null,
             "health": kept?.health.map { .text($0.state.rawValue) } ?? .null,
-            "last_end": end.map { .text($0.wording) } ?? .null,
+            "last_end": end.map { .text($0.displayText) } ?? .null,
             "last_end_time": end.map { .text($0.time.rfc3339) } ?? .null,
         ])
     }

@@ -18,7 +18,7 @@ struct WorkloadList {
     /// - Parameter scopes: the deployment scopes to list, starting with this host's local scope.
     init(_ scopes: [DomainHosts]) throws(CommandError) {
         rows = try scopes[0].runner.list()
-        var works: [PlacedList.Work] = []
+        var works: [PlacedWorkloadList.PlacedWorkload] = []
         for hosts in scopes {
             let list = try hosts.placed()
             try add(list, of: hosts)
@@ -30,7 +30,7 @@ struct WorkloadList {
             .sorted { $0.slot < $1.slot }
     }
 
-    private mutating func add(_ list: PlacedList, of hosts: DomainHosts) throws(CommandError) {
+    private mutating func add(_ list: PlacedWorkloadList, of hosts: DomainHosts) throws(CommandError) {
         let view = try hosts.view()
         setbacks += view.setbacks.map { host, setback in
             "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
@@ -39,12 +39,12 @@ struct WorkloadList {
             grouping: rows.filter { $0.isPlaced == (hosts.scope == .domain) }, by: \.workload)
         for work in list.works {
             let known = here[work.workload] ?? []
-            guard work.isWanted else {
+            guard work.shouldRun else {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
             // `PendingWorkload` reports the domain's unassigned instances.
-            let missing = hosts.scope == .domain ? [] : view.unassigned(of: work.workload)
+            let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }
             let waiting = missing + known.filter { isHeldUp($0, view) }.map(\.slot)
@@ -52,7 +52,8 @@ struct WorkloadList {
             if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
                 let text = try hosts.wording(of: try hosts.resolved(waitReason))
                 for slot in waiting { waits[slot] = text }
-            } else if let answer = view.answers(to: work.workload).first(where: { $0.host == list.host }) {
+            } else if let answer = view.hostResponses(to: work.workload).first(where: { $0.host == list.host }
+            ) {
                 for slot in missing { waits[slot] = "for a host: \(answer.host) \(answer.wording)" }
             }
         }
@@ -67,7 +68,7 @@ struct WorkloadList {
 }
 
 extension ManagedWorkload {
-    fileprivate init(_ work: PlacedList.Work, _ state: State, number: UInt32 = 0) {
+    fileprivate init(_ work: PlacedWorkloadList.PlacedWorkload, _ state: State, number: UInt32 = 0) {
         self.init(
             workload: work.workload, source: work.source, state: state, process: 0, duration: .seconds(0),
             restarts: 0,

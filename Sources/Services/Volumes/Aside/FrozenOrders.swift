@@ -20,7 +20,9 @@ import Workloads
 package enum FrozenOrders {
     /// Returns the volumes that `spec` uses without being pinned to their host, and that it writes or another order owns. The
     /// remaining volumes are read-only and retain their embedded files.
-    static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedList.Work]) -> Set<String> {
+    static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<
+        String
+    > {
         spec.volumesNotPinningHost.filter { volume in
             works.contains { $0.workload != spec.workload && $0.volumes.contains(volume) }
                 || spec.decodedConfiguration?.writableVolumes.contains(volume) == true
@@ -28,7 +30,9 @@ package enum FrozenOrders {
     }
 
     /// Returns `spec` without the embedded files of `liveVolumes`, and pinned to their home host if that causes no restart.
-    static func disarmed(_ spec: WorkloadSpec, among works: [PlacedList.Work], on hosts: [HostStatus])
+    static func disarmed(
+        _ spec: WorkloadSpec, among works: [PlacedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
+    )
         -> WorkloadSpec
     {
         let live = liveVolumes(of: spec, among: works)
@@ -42,7 +46,7 @@ package enum FrozenOrders {
         let running = hosts.filter { $0.assignments.keys.contains { $0.workload == spec.workload } }.map(
             \.host)
         let homes = Set(
-            owners.map(\.home) + running + (spec.placement.home.isEmpty ? [] : [spec.placement.home]))
+            owners.map(\.homeHost) + running + (spec.placement.home.isEmpty ? [] : [spec.placement.home]))
         guard homes.count == 1, let home = hosts.first(where: { homes.contains($0.host) }),
             spec.placement.count != .eachHost, spec.placement.conditions.allSatisfy(home.meets),
             !spec.placement.data.takesOver
@@ -50,7 +54,7 @@ package enum FrozenOrders {
         // Don't pin a running workload if that would require a failover lease, because a program started without a lease would be
         // restarted.
         let hasLease = works.contains {
-            $0.home == home.host && $0.workload.namespace == spec.workload.namespace
+            $0.homeHost == home.host && $0.workload.namespace == spec.workload.namespace
                 && $0.placement.data.takesOver
         }
         guard running.isEmpty || !hasLease else { return next }

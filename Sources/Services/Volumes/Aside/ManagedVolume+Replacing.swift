@@ -55,7 +55,7 @@ extension ManagedVolume {
     /// repository is still detected.
     package func restore(by source: String, _ paths: MeshPaths) throws {
         let records = VolumeRecords(paths: paths)
-        let backups: VolumeRecord.Backups = records.record(of: title)?.backups.forNextHome ?? .init()
+        let backups: VolumeRecord.BackupStatus = records.record(of: title)?.backups.forNextHome ?? .init()
         try replace(by: source, paths)
         if backups.hasRepository { try records.update(title) { $0.backups = backups } }
     }

@@ -95,12 +95,12 @@ struct BackupDestination {
     /// Clears the backup records of this host's volumes for this destination, so that it is treated as new.
     func forget() throws {
         for volume in records.flatMap(\.volumes) {
-            try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.Backups() }
+            try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.BackupStatus() }
         }
     }
 }
 
-extension VolumeRecord.Backups {
+extension VolumeRecord.BackupStatus {
     /// The placeholder id of a repository to which an earlier release has written backups from another host.
     static let unknownRepository = "unknown"
 
@@ -109,8 +109,8 @@ extension VolumeRecord.Backups {
     var hasRepositoryID: Bool { !["", Self.unknownRepository].contains(repository) }
 
     /// The backup state to pass to the volume's next home host, which must reuse this repository instead of creating another.
-    var forNextHome: VolumeRecord.Backups {
-        var next = VolumeRecord.Backups()
+    var forNextHome: VolumeRecord.BackupStatus {
+        var next = VolumeRecord.BackupStatus()
         guard hasRepository else { return next }
         (next.location, next.formerTime, next.jointKey) = (location, max(time, formerTime), jointKey)
         next.repository = repository.isEmpty ? Self.unknownRepository : repository

@@ -92,7 +92,7 @@ struct RestoreCheck {
             if isRestored { lent.append((place, source)) }
         }
         let file = FilePath.directory(of: tree) + "/trial.yaml"
-        try KeyFiles.replace(file, Array(YAMLText.file(isolated(original, volumes)).utf8))
+        try KeyFiles.replace(file, Array(YAMLText.configFileText(isolated(original, volumes)).utf8))
         try launch(file)
     }
 

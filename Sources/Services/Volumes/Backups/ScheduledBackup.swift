@@ -36,7 +36,7 @@ package struct ScheduledBackup {
         self.paths = paths
     }
 
-    private var state: VolumeRecord.Backups {
+    private var state: VolumeRecord.BackupStatus {
         (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
     }
 
@@ -188,7 +188,7 @@ package struct ScheduledBackup {
         }
     }
 
-    private func note(_ change: (inout VolumeRecord.Backups) -> Void) throws {
+    private func note(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
         for volume in volumes {
             try VolumeRecords(paths: paths).update(volume) {
                 $0.backups = $0.backups.counting(for: settings)

@@ -31,7 +31,7 @@ package struct LostHome {
         self.host = host
         view = try hosts.volumeView()
         let works = view.list.works.filter {
-            $0.home == host && !IdentityPattern.meshOwn.matches($0.workload)
+            $0.homeHost == host && !IdentityPattern.meshOwn.matches($0.workload)
         }
         let typed = try (empty + accepted.map(\.workload)).map { text in
             let name = works.first {
@@ -185,7 +185,7 @@ package struct LostHome {
     package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         let claimed = Set((try? HostDuty.claims(of: host, hosts)) ?? [])
         return try hosts.placed().works.filter { work in
-            guard work.isWanted, work.home == host || claimed.contains(work.workload),
+            guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
                 !IdentityPattern.meshOwn.matches(work.workload),
                 let spec = try hosts.order(of: work.workload)?.spec
             else { return false }

@@ -23,7 +23,7 @@ package enum HostInventory {
         status.details.volumeRecords = VolumeRecords(paths: paths).all.map { stored in
             var record: VolumeRecord = stored
             // Omit the backup details, which not every host may read.
-            record.backups = VolumeRecord.Backups()
+            record.backups = VolumeRecord.BackupStatus()
             return record
         }
         status.volumes = Set(

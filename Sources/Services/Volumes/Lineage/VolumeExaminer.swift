@@ -182,9 +182,9 @@ package struct VolumeExaminer {
     }
 
     private func examine(among hosts: [HostStatus], epoch: UInt64?, prepares: Bool) -> [String:
-        LineageRecord.Hold]
+        LineageRecord.StartBlocker]
     {
-        var holds: [String: LineageRecord.Hold] = [:]
+        var holds: [String: LineageRecord.StartBlocker] = [:]
         let all: [HostStatus] = isAlone ? [] : hosts + [HostInventory.own(paths)]
         for volume in volumes {
             holds[volume] = examine(
@@ -199,7 +199,7 @@ package struct VolumeExaminer {
     private func examine(
         _ volume: String, among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool
     )
-        -> LineageRecord.Hold?
+        -> LineageRecord.StartBlocker?
     {
         let managed = ManagedVolume(volume, in: paths)
         return records.locking(volume) {
@@ -220,7 +220,7 @@ package struct VolumeExaminer {
                     record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
                 }
                 if let origin, var held = stored, isStandIn(at: origin, for: held, gate) {
-                    held.hold = LineageRecord.Hold(.foreign, host: held.hold?.host ?? "")
+                    held.hold = LineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
@@ -232,7 +232,7 @@ package struct VolumeExaminer {
             } catch {
                 AgentLog.write("\(volume): \(CommandError(error))")
                 record = stored ?? LineageRecord()
-                record.hold = LineageRecord.Hold(.unreadable)
+                record.hold = LineageRecord.StartBlocker(.unreadable)
             }
             // Don't record a block while a program is using the directory. The check at its next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }

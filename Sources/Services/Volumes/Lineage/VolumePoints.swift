@@ -43,7 +43,7 @@ struct VolumePoints {
                         record.marked = lineage.point
                     }
                 }
-                lineage.offer(known ?? lineage.point, to: host)
+                lineage.recordOffer(known ?? lineage.point, to: host)
                 record.lineage = lineage
                 try records.write(record, of: volume)
                 lineage.point = known ?? lineage.point
@@ -60,7 +60,7 @@ struct VolumePoints {
         for (volume, point) in points {
             records.locking(volume) {
                 guard var record = records.record(of: volume) else { return }
-                record.lineage?.confirm(point, by: host)
+                record.lineage?.recordConfirmation(point, by: host)
                 try? records.write(record, of: volume)
             }
         }

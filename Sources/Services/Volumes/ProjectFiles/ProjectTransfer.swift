@@ -133,7 +133,7 @@ package struct ProjectTransfer {
             let hosts: [String] =
                 archives.isEmpty
                 ? []
-                : try others().filter { !isForManagers || names.allSatisfy($0.details.mayOperate) }.map(
+                : try others().filter { !isForManagers || names.allSatisfy($0.details.mayDeploy) }.map(
                     \.host)
             guard !hosts.isEmpty else { return [] }
             let socket = try HostSocket(calling: hosts, paths)

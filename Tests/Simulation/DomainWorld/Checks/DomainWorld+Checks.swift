@@ -248,10 +248,10 @@ extension DomainWorld {
         }
     }
 
-    private func checkHomes(after specs: [WorkloadSpec], among works: [PlacedList.Work]) {
-        var after: [PlacedList.Work] = works
+    private func checkHomes(after specs: [WorkloadSpec], among works: [PlacedWorkloadList.PlacedWorkload]) {
+        var after: [PlacedWorkloadList.PlacedWorkload] = works
         for spec in specs {
-            var work = PlacedList.Work(spec.workload)
+            var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             after = after.filter { $0.workload != spec.workload } + [work]
         }

@@ -11,7 +11,7 @@ final class OrderSubmission {
     /// A batch that the runner has yet to answer, with the orders that it would replace.
     struct Batch {
         let orders: [(order: PlacementOrder, bytes: [UInt8], former: PlacementOrder?)]
-        let formerWorks: [PlacedList.Work]
+        let formerWorks: [PlacedWorkloadList.PlacedWorkload]
     }
 
     let origin: DomainLedger.Origin

@@ -94,7 +94,8 @@ extension DomainWorld {
     // MARK: Hosts
 
     @discardableResult
-    func set(_ name: String, to duty: HostStatus.Duty, on host: DomainMachine) -> SimulatedProcess {
+    func set(_ name: String, to duty: HostStatus.SchedulingStatus, on host: DomainMachine) -> SimulatedProcess
+    {
         type("hosts \(duty.rawValue) \(name)", as: duty == .drained ? .move : .command, on: host) { hosts in
             try hosts.changeHost(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }

@@ -62,11 +62,12 @@ extension DomainWorld {
         guard host.isHeard else { return }
         for other in hosts {
             let order: PlacementOrder? = host.order(ofHost: other.name)
-            if case .host(_, let duty, _)? = order?.subject, duty != HostStatus.Duty.open.rawValue {
+            if case .host(_, let duty, _)? = order?.subject, duty != HostStatus.SchedulingStatus.open.rawValue
+            {
                 set(other.name, to: .open, on: host)
             }
         }
-        guard host.works.count(where: \.isWanted) < scenario.names.count else { return }
+        guard host.works.count(where: \.shouldRun) < scenario.names.count else { return }
         // The refusal of an edit names this command.
         if scenario.hasBind { finish(decideEdits(overwrites: false, on: host), within: 3) }
         guard
@@ -160,7 +161,7 @@ extension DomainWorld {
                 "a copy of epoch \($0.epoch)"
             }
             let view: VolumeView = host.view
-            let leases: [String] = host.works.filter { $0.home == host.name }.compactMap { work in
+            let leases: [String] = host.works.filter { $0.homeHost == host.name }.compactMap { work in
                 view.list.lease(of: work.workload, view.hosts).map { "a lease that is \($0.verdict)" }
             }
             return

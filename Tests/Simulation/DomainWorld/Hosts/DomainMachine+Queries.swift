@@ -15,11 +15,11 @@ extension DomainMachine {
     }
 
     /// Empty while the host has no runner.
-    var placed: PlacedList {
-        if case .placed(let list)? = ask(.placed) { list } else { PlacedList() }
+    var placed: PlacedWorkloadList {
+        if case .placed(let list)? = ask(.placed) { list } else { PlacedWorkloadList() }
     }
 
-    var works: [PlacedList.Work] { placed.works }
+    var works: [PlacedWorkloadList.PlacedWorkload] { placed.works }
 
     /// Whether the runner has read the domain's store.
     var isHeard: Bool { hasRelay && placed.isHeard }

@@ -43,7 +43,7 @@ extension DomainWorld {
     private func runRunner(as process: SimulatedProcess) throws {
         let paths: MeshPaths = DomainWorld.paths
         try Directory.make(paths.runnerDirectory, parentMode: 0o700)
-        guard let lock = try RunnerProgram.lock(paths) else { return }
+        guard let lock = try RunnerProgram.acquireLock(paths) else { return }
         let runner: Runner = try RunnerProgram.makeRunner(
             paths, holding: lock, on: SimulatedPlatform(runner: process),
             log: { [unowned process] text in process.outside { process.say(text) } })

@@ -115,7 +115,7 @@ struct LeaseWorld {
         }
         if time % 1_000 == 0 { gossip() }
         for index in hosts.indices where isAwake(index) {
-            if let next = hosts[index].lease?.next, next <= clock(index) { step(index, nil) }
+            if let next = hosts[index].lease?.nextDeadline, next <= clock(index) { step(index, nil) }
         }
         // An answer may come within the same tick. A paused host finds its messages afterwards.
         for _ in 0..<2 {
@@ -173,7 +173,7 @@ struct LeaseWorld {
         guard var lease = hosts[index].lease else { return }
         let now = clock(index)
         let term = hosts[index].order.term
-        var facts = Lease.Facts(term: term)
+        var facts = Lease.HostConditions(term: term)
         for (name, heard) in hosts[index].heard where time - heard.time < 3_250 {
             facts.living.insert(name)
             if heard.status.record.voters.term == term { facts.ready.insert(name) }

@@ -12,7 +12,7 @@ extension Lineage {
     func offered(to host: String, nonce: UInt64 = 1) -> Lineage {
         var next: Lineage = self
         next.advance(nonce: nonce)
-        next.offer(next.point, to: host)
+        next.recordOffer(next.point, to: host)
         return next
     }
 }
@@ -42,7 +42,7 @@ struct AncestryTests {
         let snapshot: Lineage = Lineage.begun().offered(to: "b")
         let log: Lineage = snapshot.offered(to: "b")
         var sent: Lineage = log
-        sent.offer(snapshot.point, to: "c")
+        sent.recordOffer(snapshot.point, to: "c")
         sent.point = snapshot.point
         #expect(log.descends(from: sent) && !sent.descends(from: log))
     }
@@ -60,7 +60,7 @@ struct AncestryTests {
     func offers() {
         let first: Lineage = Lineage.begun().offered(to: "b")
         var (silent, confirmed) = (first, first)
-        confirmed.confirm(first.point, by: "b")
+        confirmed.recordConfirmation(first.point, by: "b")
         for _ in 1..<Limits.lineageOffersMaximum {
             (silent, confirmed) = (silent.offered(to: "b"), confirmed.offered(to: "b"))
         }
@@ -74,9 +74,9 @@ struct AncestryTests {
     func confirmations() {
         let first: Lineage = Lineage.begun().offered(to: "b")
         var second: Lineage = first.offered(to: "b")
-        second.confirm(second.point, by: "b")
-        second.confirm(first.point, by: "b")
-        second.confirm(first.point, by: "c")
+        second.recordConfirmation(second.point, by: "b")
+        second.recordConfirmation(first.point, by: "b")
+        second.recordConfirmation(first.point, by: "c")
         #expect(second.history.mapValues(\.confirmed) == ["b": second.point])
     }
 
@@ -106,12 +106,12 @@ struct AncestryTests {
     @Test("a record is read as it was written")
     func encoding() throws {
         var lineage: Lineage = Lineage.begun().offered(to: "b").offered(to: "c")
-        lineage.confirm(lineage.point, by: "c")
+        lineage.recordConfirmation(lineage.point, by: "c")
         var record = LineageRecord()
         #expect(try LineageRecord(record.item) == record)
         (record.lineage, record.marked, record.chosenOver) = (lineage, lineage.point, 3)
         (record.isMade, record.hadEntries, record.isSpool, record.location) = (true, true, true, "/srv/data")
-        record.hold = LineageRecord.Hold(.behind, host: "b")
+        record.hold = LineageRecord.StartBlocker(.behind, host: "b")
         #expect(try LineageRecord(record.item) == record)
     }
 }

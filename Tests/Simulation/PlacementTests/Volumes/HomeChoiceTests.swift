@@ -33,7 +33,7 @@ struct HomeChoiceTests {
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeChoice(VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 101)).choose(
+            try HomeChoice(VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101)).choose(
                 for: HomeGroup([spec]))
                 == "c")
     }

@@ -22,9 +22,9 @@ struct HomeGroupTests {
         return spec
     }
 
-    private func works(_ specs: [WorkloadSpec]) -> [PlacedList.Work] {
+    private func works(_ specs: [WorkloadSpec]) -> [PlacedWorkloadList.PlacedWorkload] {
         specs.map {
-            var work = PlacedList.Work($0.workload)
+            var work = PlacedWorkloadList.PlacedWorkload($0.workload)
             (work.placement, work.volumes) = ($0.placement, $0.volumes)
             return work
         }
@@ -33,7 +33,7 @@ struct HomeGroupTests {
     /// - Parameter stored: the specs whose volumes exist on their homes.
     private func view(_ ordered: [WorkloadSpec], stored: [WorkloadSpec] = [], own: String = "a") -> VolumeView
     {
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         (list.host, list.works) = (own, works(ordered))
         let hosts = Self.names.map { name in
             var status = HostStatus(host: name, begun: 1)

@@ -38,7 +38,7 @@ struct VolumeGateTests {
         return status
     }
 
-    private func hold(_ gate: VolumeGate, _ record: LineageRecord?) -> LineageRecord.Hold? {
+    private func hold(_ gate: VolumeGate, _ record: LineageRecord?) -> LineageRecord.StartBlocker? {
         gate.examine(record, nonce: 99).hold
     }
 
@@ -52,7 +52,7 @@ struct VolumeGateTests {
         var missing: VolumeGate = gate(nil, beside: [holder(lineage)])
         missing.sighting = nil
         let held: LineageRecord = missing.examine(stored, nonce: 99)
-        #expect(held.hold == LineageRecord.Hold(.missing, host: "b") && held.markerToWrite == nil)
+        #expect(held.hold == LineageRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
         #expect(gate(lineage.marker).examine(held, nonce: 99) == stored)
     }
 
@@ -91,26 +91,26 @@ struct VolumeGateTests {
     @Test("no new volume starts beside a former home whose disk was mounted after its last examination")
     func lateMount() {
         var former: HostStatus = home(lineage)
-        former.details.lineages?["shop/data"]?.hold = LineageRecord.Hold(.missing)
+        former.details.lineages?["shop/data"]?.hold = LineageRecord.StartBlocker(.missing)
         var fresh = VolumeGate(sighting: nil)
         fresh.others = gate(nil, beside: [former]).others
         #expect(hold(fresh, nil) == nil)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
         fresh.others = gate(nil, beside: [former]).others
-        #expect(hold(fresh, nil) == LineageRecord.Hold(.missing, host: "c"))
+        #expect(hold(fresh, nil) == LineageRecord.StartBlocker(.missing, host: "c"))
     }
 
     @Test(
         "a restore uses the copy for which the home waits, although the home has sent a later one",
-        arguments: [LineageRecord.Hold.Reason.behind, .foreign, .emptied])
-    func restoredCopy(_ reason: LineageRecord.Hold.Reason) {
+        arguments: [LineageRecord.StartBlocker.Reason.behind, .foreign, .emptied])
+    func restoredCopy(_ reason: LineageRecord.StartBlocker.Reason) {
         let own: Lineage = reason == .foreign ? Lineage(id: 8, point: lineage.point) : Lineage.begun()
         var (waiting, later) = (home(own), HostStatus(host: "d", begun: 1))
-        waiting.details.lineages?["shop/data"]?.hold = LineageRecord.Hold(reason, host: "b")
+        waiting.details.lineages?["shop/data"]?.hold = LineageRecord.StartBlocker(reason, host: "b")
         later.details.volumeRecords = [.copy(own, epoch: own.point.epoch)]
         later.details.volumeRecords[0].time += 60_000
         let hosts = [waiting, holder(lineage), later].map { ViewedHost(hostStatus: $0, isAlive: true) }
-        let view = VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 1_000)
+        let view = VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
     }
 
@@ -122,7 +122,7 @@ struct VolumeGateTests {
         plain.details.volumeRecords = [.copy(nil)]
         plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
         let hosts = [restored, plain].map { ViewedHost(hostStatus: $0, isAlive: true) }
-        let view = VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 1_000)
+        let view = VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "a")?.host == (isLater ? "d" : "b"))
     }
 
@@ -132,7 +132,7 @@ struct VolumeGateTests {
         #expect(record.hold == nil && record.markerToWrite?.id == 99)
         #expect(
             hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
-                == LineageRecord.Hold(.missing, host: "b"))
+                == LineageRecord.StartBlocker(.missing, host: "b"))
     }
 
     @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
@@ -157,10 +157,10 @@ struct VolumeGateTests {
             id: lineage.id, point: VolumePoint(epoch: 1, number: lineage.point.number, nonce: 5))
         #expect(
             hold(gate(lineage.marker, beside: [holder(other)]), stored)
-                == LineageRecord.Hold(.behind, host: "b"))
+                == LineageRecord.StartBlocker(.behind, host: "b"))
         #expect(
             hold(gate(lineage.marker, beside: [home(other)]), stored)
-                == LineageRecord.Hold(.behind, host: "c"))
+                == LineageRecord.StartBlocker(.behind, host: "c"))
         other.point.number -= 1
         #expect(hold(gate(lineage.marker, beside: [holder(other)]), stored) == nil)
     }

@@ -1,4 +1,4 @@
-// A host of a CrowdWorld: the product's placer over the product's replica, with a queue before the replica. Follows `Placing`.
+// A host of a CrowdWorld: the product's placer over the product's replica, with a queue before the replica. Follows `PlacementContext`.
 
 import Identity
 import Placement
@@ -16,7 +16,7 @@ final class CrowdHost {
     let name: String
     let replica: SimulatedReplica
     private(set) var placer: HostPlacer
-    private(set) var launches: [Slot: HostPlacer.Launch] = [:]
+    private(set) var launches: [Slot: HostPlacer.LocalInstance] = [:]
     private(set) var starts = 0
     /// The last status of each host that the placer has, by its number.
     private var taken: [String: String] = [:]
@@ -45,39 +45,39 @@ final class CrowdHost {
     }
 
     func take(_ spec: PlacedSpec) {
-        placer.take(spec)
+        placer.update(spec)
         isOutdated = true
     }
 
     // MARK: The runner, which is never late
 
     func decide(_ wire: CrowdWire, at now: MonotonicTime) {
-        placer.stayAwake(at: now)
-        if let beat = placer.beat(at: now) {
+        placer.detectSuspension(at: now)
+        if let beat = placer.makeHeartbeatIfDue(at: now) {
             if isGuarded {
                 queue.append(
                     .request(["PUBLISH", "route", ([name] + (beat.recipients ?? [])).joined(separator: " ")]))
             } else {
-                placer.hear(name, beat: beat.number, at: now)
+                placer.handleHeartbeat(name, beat: beat.number, at: now)
             }
             queue.append(.request(["PUBLISH", "beat", wire.text(for: (name, beat))]))
         }
-        if isOutdated || placer.next.map({ $0 <= now }) == true {
+        if isOutdated || placer.nextDeadline.map({ $0 <= now }) == true {
             isOutdated = false
-            var facts = HostPlacer.Facts()
+            var facts = HostPlacer.LocalHostState()
             (facts.capacity.memory, facts.capacity.processors) = (64 << 30, 64_000)
             for order in placer.decide(launches, facts, at: now) { carryOut(order) }
         }
         guard shown != placer.hostStatus, showsAt <= now || !isGuarded else { return }
-        (shown, showsAt) = (placer.hostStatus, now + placer.statusPause)
+        (shown, showsAt) = (placer.hostStatus, now + placer.minimumStatusInterval)
         queue.append(.request(["SET", name, wire.text(for: placer.hostStatus)]))
     }
 
-    private func carryOut(_ order: HostPlacer.Order) {
+    private func carryOut(_ order: HostPlacer.RunnerInstruction) {
         isOutdated = true
         switch order {
         case .start(let slot, let epoch, let version):
-            launches[slot] = HostPlacer.Launch(epoch: epoch, version: version, standing: .ready)
+            launches[slot] = HostPlacer.LocalInstance(epoch: epoch, version: version, standing: .ready)
             starts += 1
         case .end(let slot, _): launches[slot] = nil
         }
@@ -99,7 +99,7 @@ final class CrowdHost {
                 read(lines[index + 4], wire, at: now)
             } else if case (let host, let beat) = wire.heartbeat(lines[index + 4]), isGuarded || host != name
             {
-                let isBack = placer.hear(
+                let isBack = placer.handleHeartbeat(
                     host, beat: beat.number, requests: isGuarded ? beat.requests : nil, at: now)
                 isOutdated = isOutdated || isBack
             }
@@ -112,7 +112,7 @@ final class CrowdHost {
         guard key != name, let text = CrowdHost.lines(replica.takeReplyBytes(writer)).last,
             taken.updateValue(text, forKey: key) != text
         else { return }
-        placer.take(wire.status(text), at: now)
+        placer.update(wire.status(text), at: now)
         isOutdated = true
     }
 

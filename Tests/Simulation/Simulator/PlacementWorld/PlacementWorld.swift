@@ -75,14 +75,14 @@ package struct PlacementWorld {
         var known: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
         for (number, spec) in specs.enumerated() {
             known[spec.workload] = (0, spec)
-            let launch = HostPlacer.Launch(epoch: 1, version: spec.version, standing: .ready)
+            let launch = HostPlacer.LocalInstance(epoch: 1, version: spec.version, standing: .ready)
             hosts[number % hosts.count].programs[Slot(spec.workload)] = .init(launch: launch, begun: now)
         }
         for index in hosts.indices { schedule(index, at: now) }
         run(for: .seconds(3))
         for index in hosts.indices {
             hosts[index].specs = known
-            for spec in specs { hosts[index].placer.take(spec) }
+            for spec in specs { hosts[index].placer.update(spec) }
             schedule(index, at: now)
         }
     }
@@ -97,7 +97,7 @@ package struct PlacementWorld {
     package mutating func apply(_ spec: PlacedSpec, on index: Int) {
         stamp += 1
         hosts[index].specs[spec.workload] = (stamp, spec)
-        hosts[index].placer.take(spec, isNew: true)
+        hosts[index].placer.update(spec, isNew: true)
         if case .number(let count) = spec.placement.count, !spec.isRemoved {
             for number in 0..<UInt32(count) {
                 let slot = Slot(spec.workload, number)
@@ -138,10 +138,10 @@ package struct PlacementWorld {
         host.side = old.side
         host.listensUntil = now + .seconds(1)
         host.deafUntil = now + deaf
-        for hostStatus in old.placer.others + [old.placer.hostStatus] {
-            host.placer.take(hostStatus, at: now)
+        for hostStatus in old.placer.otherHostStatuses + [old.placer.hostStatus] {
+            host.placer.update(hostStatus, at: now)
         }
-        for known in old.specs.values { host.placer.take(known.spec) }
+        for known in old.specs.values { host.placer.update(known.spec) }
         hosts[index] = host
         events.add(.beat(index), at: now)
         schedule(index, at: now)
@@ -203,7 +203,7 @@ package struct PlacementWorld {
 
     private mutating func tell(of index: Int) {
         hosts[index].shown = hosts[index].placer.hostStatus
-        hosts[index].showsAt = now + hosts[index].placer.statusPause
+        hosts[index].showsAt = now + hosts[index].placer.minimumStatusInterval
         for other in hosts.indices where other != index { send(.hostStatus(of: index, at: other)) }
     }
 
@@ -224,7 +224,7 @@ package struct PlacementWorld {
         case .beat(let index): beat(index, event)
         case .heard(let other, let beat, let run, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            let isBack = hosts[index].placer.hear(
+            let isBack = hosts[index].placer.handleHeartbeat(
                 hosts[other].name, beat: beat.number, of: run, hosts[other].placer.usages,
                 requests: hosts[other].isEarlier ? nil : beat.requests, at: now)
             if isBack {
@@ -234,15 +234,15 @@ package struct PlacementWorld {
             if !isBack || hosts.count <= PlacementWorld.crowdHosts { scheduleBeat(index) }
         case .hostStatus(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
             schedule(index, at: now + decisionDelay)
         case .spec(let name, let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
             if let known = hosts[other].specs[name] { take(known, at: index) }
         case .specs(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
             for known in hosts[other].specs.values { take(known, at: index) }
         case .meet(let index): if hosts[index].isAlive { catchUp(index) }
         case .decide(let index): decide(index, event)
@@ -259,8 +259,10 @@ package struct PlacementWorld {
 
     /// After anything that may have brought a host's next heartbeat or verdict forward.
     private mutating func scheduleBeat(_ index: Int) {
-        if let next = hosts[index].placer.next { schedule(index, at: max(next, now + .milliseconds(1))) }
-        let time = max(now, hosts[index].placer.beatsAt)
+        if let next = hosts[index].placer.nextDeadline {
+            schedule(index, at: max(next, now + .milliseconds(1)))
+        }
+        let time = max(now, hosts[index].placer.nextHeartbeatTime)
         guard let known = hosts[index].beatsAt, time < known else { return }
         hosts[index].beatsAt = time
         events.add(.beat(index), at: time)
@@ -269,9 +271,9 @@ package struct PlacementWorld {
     private mutating func beat(_ index: Int, _ event: Event) {
         guard hosts[index].beatsAt ?? now <= now, isAwake(index, event) else { return }
         measure(index)
-        hosts[index].placer.stayAwake(at: now)
-        if let beat = hosts[index].placer.beat(at: now) {
-            hosts[index].placer.hear(hosts[index].name, beat: beat.number, at: now)
+        hosts[index].placer.detectSuspension(at: now)
+        if let beat = hosts[index].placer.makeHeartbeatIfDue(at: now) {
+            hosts[index].placer.handleHeartbeat(hosts[index].name, beat: beat.number, at: now)
             // The names are h0, h1 and so on.
             let named: [Int]? =
                 hosts[index].isEarlier ? nil : beat.recipients?.compactMap { Int($0.dropFirst()) }
@@ -285,8 +287,8 @@ package struct PlacementWorld {
                     at: now + delay)
             }
         }
-        hosts[index].beatsAt = hosts[index].placer.beatsAt
-        events.add(event, at: hosts[index].placer.beatsAt)
+        hosts[index].beatsAt = hosts[index].placer.nextHeartbeatTime
+        events.add(event, at: hosts[index].placer.nextHeartbeatTime)
         if hosts.count <= PlacementWorld.smallHosts { schedule(index, at: now) }
         scheduleBeat(index)
     }
@@ -344,7 +346,7 @@ package struct PlacementWorld {
     private mutating func take(_ known: (stamp: UInt64, spec: PlacedSpec), at index: Int) {
         guard known.stamp > hosts[index].specs[known.spec.workload]?.stamp ?? 0 else { return }
         hosts[index].specs[known.spec.workload] = known
-        hosts[index].placer.take(known.spec)
+        hosts[index].placer.update(known.spec)
         schedule(index, at: now)
     }
 
@@ -357,7 +359,7 @@ package struct PlacementWorld {
         let launches = hosts[index].programs.mapValues(\.launch)
         hosts[index].facts.isNewcomer = now < hosts[index].listensUntil
         let orders = hosts[index].placer.decide(launches, hosts[index].facts, at: now)
-        let reserved = hosts[index].placer.reserved
+        let reserved = hosts[index].placer.reservedResources
         let capacity = hosts[index].facts.capacity
         if reserved.memory > capacity.memory || reserved.processors > capacity.processors {
             tally.overbooked.append("\(hosts[index].name) at \(now.nanoseconds / 1_000_000) ms")
@@ -374,11 +376,11 @@ package struct PlacementWorld {
         scheduleBeat(index)
     }
 
-    private mutating func carryOut(_ order: HostPlacer.Order, _ index: Int) {
+    private mutating func carryOut(_ order: HostPlacer.RunnerInstruction, _ index: Int) {
         switch order {
         case .start(let slot, let epoch, let version):
             guard !hosts[index].startsNothing else { return }
-            let launch = HostPlacer.Launch(epoch: epoch, version: version, standing: .starting)
+            let launch = HostPlacer.LocalInstance(epoch: epoch, version: version, standing: .starting)
             if let old = hosts[index].programs[slot]?.launch, old.epoch == epoch, old.version == version {
                 return
             }

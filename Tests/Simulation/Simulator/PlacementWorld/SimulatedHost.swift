@@ -8,13 +8,13 @@ import Workloads
 package struct SimulatedHost {
     /// A program that the host's runner has.
     package struct Program {
-        package var launch: HostPlacer.Launch
+        package var launch: HostPlacer.LocalInstance
         package var begun: MonotonicTime
     }
 
     package let name: String
     package var placer: HostPlacer
-    package var facts = HostPlacer.Facts()
+    package var facts = HostPlacer.LocalHostState()
     package var programs: [Slot: Program] = [:]
     package var isAlive = true
     /// The host's processes are paused until this time.

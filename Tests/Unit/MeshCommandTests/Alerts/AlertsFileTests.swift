@@ -18,7 +18,8 @@ struct AlertsFileTests {
     private func request(_ entry: String) throws -> AlertRequest {
         let time = WallTime(seconds: 1_800_000_000)
         let incident = Incident(
-            origin: "a", number: 1, Trouble(.restarting, "shop/web", on: "b", "ended <@all>"), since: time)
+            origin: "a", number: 1, AlertCondition(.restarting, "shop/web", on: "b", "ended <@all>"),
+            since: time)
         let receiver = try #require(try read("mesh: 1\nalerts: [\(entry)]").first)
         return AlertRequest(AlertMessage(incident, isEnd: false, to: receiver, from: "a"), at: time)
     }
@@ -44,8 +45,8 @@ struct AlertsFileTests {
         #expect(
             receivers[3].address == "smtps://mail.example.com:465" && receivers[2].endpoint?.host == "::1")
         #expect(
-            !receivers[2].wants(Trouble(.failed, "blog/web", on: "a", ""))
-                && receivers[2].wants(Trouble(.disk, on: "a", "")))
+            !receivers[2].subscribesTo(AlertCondition(.failed, "blog/web", on: "a", ""))
+                && receivers[2].subscribesTo(AlertCondition(.disk, on: "a", "")))
         #expect(try read("\u{FEFF}" + text.replacing("\n", with: " \r\n")) == receivers)
         #expect(try read("mesh: 1\nalerts: none").isEmpty && read("mesh: 1\nalerts: []").isEmpty)
     }
@@ -81,7 +82,7 @@ struct AlertsFileTests {
         ])
     func filter(_ name: String, _ isWanted: Bool) throws {
         let receiver = try #require(try read("mesh: 1\nalerts: [{hook: 'https://a', for: [\(name)]}]").first)
-        #expect(receiver.wants(Trouble(.failed, "shop/crash", on: "a", "")) == isWanted)
+        #expect(receiver.subscribesTo(AlertCondition(.failed, "shop/crash", on: "a", "")) == isWanted)
     }
 
     @Test("Slack and Discord get their own forms, in which nobody is mentioned")

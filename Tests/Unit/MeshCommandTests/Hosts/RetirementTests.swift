@@ -14,13 +14,13 @@ struct RetirementTests {
 
     /// The hosts with replaced instances, while host a runs the only wanted instance of version 2.
     private func retiringHosts(
-        besides assignment: Assignment, number: UInt32 = 0, duty: HostStatus.Duty = .open,
+        besides assignment: Assignment, number: UInt32 = 0, duty: HostStatus.SchedulingStatus = .open,
         isAlive: Bool = true
     ) throws -> [String] {
         let name: WorkloadName = try WorkloadName(argument: "shop/web")
-        var work = PlacedList.Work(name)
+        var work = PlacedWorkloadList.PlacedWorkload(name)
         work.version = 2
-        var list = PlacedList()
+        var list = PlacedWorkloadList()
         (list.host, list.works) = ("a", [work])
         var (own, other): (HostStatus, HostStatus) = (
             HostStatus(host: "a", begun: 1), HostStatus(host: "b", begun: 1)

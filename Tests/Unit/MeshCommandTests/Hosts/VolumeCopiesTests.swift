@@ -143,7 +143,7 @@ struct VolumeCopiesTests {
         let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
         let forecast = LossForecast(
             losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],
-            VolumeView(PlacedList(), hosts: hosts, seen: [:], now: now))
+            VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: now))
         let outcome = try #require(forecast.lines.first { $0.group != nil }?.outcome)
         #expect(
             outcome

@@ -17,8 +17,8 @@ private struct Manager {
 
     var roots: ManagerFixture
     var policies: PolicyStore
-    var orders: OrderDisputes.Held = [:]
-    var disputes = OrderDisputes()
+    var orders: OrderConflictResolver.CurrentOrders = [:]
+    var disputes = OrderConflictResolver()
     var store: [String: Value] = [:]
     /// Orders that were typed here, and of which this host has said that another one has replaced them.
     var told: Set<PlacementOrder.Subject> = []
@@ -111,19 +111,21 @@ private struct Manager {
                 continue
             }
             store[key] = value
-            if let next = try? disputes.hear(value.bytes, under: key, orders, trust) {
+            if let next = try? disputes.resolve(value.bytes, under: key, orders, trust) {
                 carryOut(next, at: step)
             }
         }
     }
 
     mutating func review(at step: Int) {
-        for next in disputes.review(orders, trust, at: Manager.time(step)) { carryOut(next, at: step) }
+        for next in disputes.reevaluateOrders(orders, trust, at: Manager.time(step)) {
+            carryOut(next, at: step)
+        }
     }
 
     static func time(_ step: Int) -> MonotonicTime { MonotonicTime(nanoseconds: 0) + .seconds(UInt64(step)) }
 
-    private mutating func carryOut(_ next: OrderDisputes.Step, at step: Int) {
+    private mutating func carryOut(_ next: OrderConflictResolver.Step, at step: Int) {
         switch next {
         case .write(let key, let bytes):
             store[key] = Value(written: max(step * 1_000, (store[key]?.written ?? 0) + 1), bytes: bytes)
@@ -131,7 +133,9 @@ private struct Manager {
             let known = orders.updateValue((order, bytes), forKey: key)?.order
             guard let known, known.origin?.host == roots.name, known.subject != order.subject else { return }
             replaced.append((known.subject, order.subject))
-            if order.overrides(known) || order.issuedAt < known.issuedAt { told.insert(known.subject) }
+            if order.overwritesUnseenChange(known) || order.issuedAt < known.issuedAt {
+                told.insert(known.subject)
+            }
         }
     }
 }
@@ -250,7 +254,7 @@ private struct History {
         second.apply(.host("h3", duty: "drained", labels: [:]), at: 1, clockAhead: 0)
         let (key, entry) = try #require(second.orders.first)
         #expect(throws: PlacementOrderError.notSigned) {
-            try late.disputes.hear(entry.bytes, under: key, late.orders, late.trust)
+            try late.disputes.resolve(entry.bytes, under: key, late.orders, late.trust)
         }
         late.review(at: 2)
         #expect(late.orders.isEmpty)
@@ -271,15 +275,15 @@ private struct History {
             for (own, other) in host.replaced where history.ancestors[other]?.contains(own) == false {
                 #expect(host.told.contains(own), place)
             }
-            let orphans = host.disputes.lastingOrphans(at: Manager.time(history.step))
+            let orphans = host.disputes.unreplacedRevokedOrders(at: Manager.time(history.step))
             for (key, entry) in host.orders {
                 // An orphan holds only where no host has another order, and its host tells of it.
                 let others = hosts.map { $0.orders[key]?.bytes }
                 if orphans.contains(key) {
-                    #expect(others.allSatisfy { $0.map(host.trust.hasEnded(keyOf:)) ?? true }, place)
+                    #expect(others.allSatisfy { $0.map(host.trust.hasRevoked(keyOf:)) ?? true }, place)
                 } else {
                     #expect(
-                        others.allSatisfy { $0 == entry.bytes } && !host.trust.hasEnded(keyOf: entry.bytes),
+                        others.allSatisfy { $0 == entry.bytes } && !host.trust.hasRevoked(keyOf: entry.bytes),
                         place)
                 }
             }

@@ -9,9 +9,9 @@ import Testing
 @Suite("A host that is no longer one")
 struct HostDismissalTests {
     private func dismissal(_ issuer: Certificate, _ view: ManagerFixture, revoked: Set<[UInt8]> = [])
-        -> HostDismissal?
+        -> HostExclusionReason?
     {
-        HostDismissal(of: issuer, OrderTrust(bundle: view.bundle, revoked: revoked))
+        HostExclusionReason(of: issuer, OrderTrust(bundle: view.bundle, revoked: revoked))
     }
 
     @Test("a host is removed by the revocation of its own issuer, and of no other")

@@ -41,14 +41,14 @@ import Workloads
         spec.statedLaunchVersion = 7
         let order = PlacementOrder(
             domain: nil, issuedAt: TrustFixture.now, subject: .run(spec, isStopped: true, turn: 3))
-        #expect(PlacementOrder(accepted: order.unsigned()) == order)
+        #expect(PlacementOrder(accepted: order.encodedUnsigned()) == order)
         let property: Mutations.Property = (
             "stored-order",
             { bytes in
                 guard let read = PlacementOrder(accepted: bytes), read.domain == nil else { return }
-                precondition(PlacementOrder(accepted: read.unsigned())?.version == read.version)
+                precondition(PlacementOrder(accepted: read.encodedUnsigned())?.version == read.version)
             }
         )
-        try Mutations.check("stored-order", of: [property], from: [order.unsigned()])
+        try Mutations.check("stored-order", of: [property], from: [order.encodedUnsigned()])
     }
 }

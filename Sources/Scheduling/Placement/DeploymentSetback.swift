@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import Workloads
 
-package struct Setback: Hashable, Sendable {
+package struct DeploymentSetback: Hashable, Sendable {
     package enum Cause: Hashable, Sendable {
         /// An instance on this host has exited as the text describes, so the workload was rolled back to its previous version.
         case ended(String)
@@ -33,7 +33,7 @@ package struct Setback: Hashable, Sendable {
     }
 
     /// Whether another order has replaced the affected one.
-    package var hasReplaced: Bool {
+    package var wasOrderReplaced: Bool {
         switch cause {
         case .notUpdated, .orphaned: false
         case .ended, .unhealthy, .overridden, .undone: true
@@ -41,7 +41,7 @@ package struct Setback: Hashable, Sendable {
     }
 }
 
-extension Setback {
+extension DeploymentSetback {
     var item: CBOR {
         let (kind, text): (UInt64, String) =
             switch cause {
@@ -68,7 +68,7 @@ extension Setback {
 
 extension HostPlacer {
     /// The rollbacks and other order problems that live hosts report.
-    package var setbacks: [(host: String, setback: Setback)] {
+    package var setbacks: [(host: String, setback: DeploymentSetback)] {
         livingHosts.sorted { $0.host < $1.host }.flatMap { host in host.setbacks.map { (host.host, $0) } }
     }
 }

@@ -5,13 +5,13 @@ import Glibc
 import SystemIO
 import Workloads
 
-final class DescribedDevices {
+final class CDIDeviceCache {
     /// The names, sizes and change times of the CDI files when `answers` was cached.
     private var files: [String] = []
     private var answers: [String: DeviceEdits] = [:]
 
     /// Returns why a device is unavailable on this host, or nil if it is available.
-    func obstacle(to name: String, _ paths: MeshPaths) -> String? {
+    func unavailabilityReason(to name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceDirectories.flatMap { directory in
             FileBytes.names(in: directory).sorted().map { file -> String in
                 var status = stat()
@@ -24,14 +24,14 @@ final class DescribedDevices {
             files = now
             answers = [:]
         }
-        if answers[name] == nil, !files.isEmpty { answers[name] = DescribedDevices.ask(name) }
+        if answers[name] == nil, !files.isEmpty { answers[name] = CDIDeviceCache.queryDevice(name) }
         guard let edits = answers[name], edits.failure.isEmpty else { return "no CDI file describes \(name)" }
         return edits.nodes.first { access($0.source, F_OK) != 0 }.map {
             "\($0.source) of \(name) does not exist"
         }
     }
 
-    private static func ask(_ name: String) -> DeviceEdits? {
+    private static func queryDevice(_ name: String) -> DeviceEdits? {
         guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/") else { return nil }
         let words: [String] = [own[...slash] + "mesh", DeviceEdits.subcommand, name]
         return ChildProcess(words, descriptors: [.null(0)]).output(upTo: .max)

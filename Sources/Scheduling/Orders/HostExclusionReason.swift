@@ -3,7 +3,7 @@
 import Identity
 import Workloads
 
-package enum HostDismissal: Hashable, Sendable {
+package enum HostExclusionReason: Hashable, Sendable {
     /// `mesh hosts remove` has revoked the host's keys.
     case removed
     /// The host's backup was restored on another machine.
@@ -28,12 +28,13 @@ package enum HostDismissal: Hashable, Sendable {
 
     /// Also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`, which applies until the machine has a new key.
     package init?(of issuer: Certificate, _ trust: OrderTrust, cloned: [UInt8]?, _ paths: MeshPaths) {
-        let clone: HostDismissal? = cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
-        guard let reason = HostDismissal(of: issuer, trust) ?? clone else { return nil }
+        let clone: HostExclusionReason? =
+            cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
+        guard let reason = HostExclusionReason(of: issuer, trust) ?? clone else { return nil }
         self = reason
     }
 
-    package var what: String {
+    package var problemDescription: String {
         switch self {
         case .removed: "this host was removed from its domain, so it runs no workloads; its data is preserved"
         case .replaced: "this host was replaced by another machine that was restored from its backup"
@@ -50,7 +51,7 @@ package enum HostDismissal: Hashable, Sendable {
             "shut down this machine, or add it as a new host: run mesh invite on the other machine, then"
                 + " mesh join --leave here"
         case .clone(let file):
-            "\(HostDismissal.replaced.fix); if the other machine is permanently lost, delete \(file), and"
+            "\(HostExclusionReason.replaced.fix); if the other machine is permanently lost, delete \(file), and"
                 + " run mesh hosts uncordon with this host's name"
         }
     }

@@ -8,9 +8,9 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Placing {
-    func domainFacts(_ supervisor: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)
-        -> HostPlacer.Facts
+extension PlacementContext {
+    func domainFacts(_ supervisor: InstanceSupervisor, _ uses: VolumeUsageTimes, at now: MonotonicTime)
+        -> HostPlacer.LocalHostState
     {
         if let due = store?.nextCheckAt, due <= now {
             refreshFacts(at: now)
@@ -28,7 +28,7 @@ extension Placing {
             facts.volumes.formUnion(entry.spec.volumes)
         }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
-        facts.details.volumeTimes = uses.times(
+        facts.details.volumeTimes = uses.lastUseTimes(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
         // A new host reports its instances immediately, but makes no placement decisions until it has the other hosts' statuses.
         facts.isNewcomer = !isSynced(at: now)
@@ -38,13 +38,13 @@ extension Placing {
     /// Rescans volumes, keys, images and programs, which may have been installed or removed.
     private func refreshFacts(at now: MonotonicTime) {
         store?.nextCheckAt = now + Limits.obstacleDuration
-        facts.details.operates = Placing.operatedNames(paths.withDomain)
-        VolumeUses.survey(paths, into: &facts)
+        facts.details.operates = PlacementContext.deployableNamePatterns(paths.withCurrentDomain)
+        VolumeUsageTimes.collectVolumeFacts(paths, into: &facts)
         refreshLineages()
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {
-            facts.obstacles[spec.workload] = obstacle(to: spec)
+            facts.obstacles[spec.workload] = ineligibilityReason(to: spec)
             refreshImages(of: spec)
         }
         facts.details.filesOf = namespacesWithFiles(specs)
@@ -75,7 +75,7 @@ extension Placing {
     }
 
     /// Returns the patterns of the workload names that an operator key on this host may deploy.
-    private static func operatedNames(_ paths: MeshPaths) -> [String] {
+    private static func deployableNamePatterns(_ paths: MeshPaths) -> [String] {
         if access(paths.rootKeyFile, F_OK) == 0 {
             return [IdentityPattern(namespace: .any, name: .any).description]
         }
@@ -91,7 +91,7 @@ extension Placing {
     /// Reads this host's lineage records (the ancestry of its volumes' data) into its status. A volume's home host that is
     /// waiting for the data releases its lease.
     func refreshLineages() {
-        let lineages: [String: LineageRecord] = VolumeUses.lineages(paths)
+        let lineages: [String: LineageRecord] = VolumeUsageTimes.lineages(paths)
         guard lineages != facts.details.lineages else { return }
         facts.details.lineages = lineages
         isOutdated = true
@@ -103,34 +103,35 @@ extension Placing {
     /// workloads' orders.
     func homes(ofUntied spec: WorkloadSpec) -> [String: Set<String>] {
         let owners = works.values.filter {
-            !$0.home.isEmpty && $0.workload.namespace == spec.workload.namespace
+            !$0.homeHost.isEmpty && $0.workload.namespace == spec.workload.namespace
                 && $0.workload != spec.workload
         }
         guard !owners.isEmpty else { return [:] }
         var homes: [String: Set<String>] = [:]
         for volume in spec.volumesNotPinningHost {
             for owner in owners where owner.volumes.contains(volume) {
-                homes[volume, default: []].insert(owner.home)
+                homes[volume, default: []].insert(owner.homeHost)
             }
         }
         return homes
     }
 
     /// Returns whether the order refers to a removed host that had the same name as this host.
-    func isAboutPredecessor(_ order: PlacementOrder) -> Bool {
-        Placing.issuerCertificate(paths).map { order.isAboutPredecessor(of: $0.signingKey.keyID) } ?? false
+    func isAboutReplacedHost(_ order: PlacementOrder) -> Bool {
+        PlacementContext.issuerCertificate(paths).map { order.isAboutFormerMachine(of: $0.signingKey.keyID) }
+            ?? false
     }
 
     // MARK: Project files, which the agent fetches (`ProjectTransfer`)
 
     /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
     /// the files captured by `mesh apply`.
-    func hasLive(_ files: ProjectDirectory) -> Bool {
+    func hasOriginalDirectory(_ files: ProjectDirectory) -> Bool {
         files.host == host && !FileBytes.names(in: files.path).isEmpty
     }
 
     func refreshLiveFiles(of spec: WorkloadSpec) {
-        if spec.projectDirectories.contains(where: hasLive) {
+        if spec.projectDirectories.contains(where: hasOriginalDirectory) {
             facts.withLiveFiles.insert(spec.workload)
         } else {
             facts.withLiveFiles.remove(spec.workload)

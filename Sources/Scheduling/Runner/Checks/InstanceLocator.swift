@@ -7,14 +7,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class InstanceSearch {
+final class InstanceLocator {
     let paths: MeshPaths
     private var found: [pid_t: String] = [:]
 
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Returns the path of the launcher's command socket, or nil if the launcher hasn't started yet.
-    func orders(of process: pid_t) -> String? {
+    func commandSocketPath(of process: pid_t) -> String? {
         if let path = found[process] { return path }
         // Workloads that root launches for other users are in per-user directories.
         let others = FileBytes.names(in: paths.runtime + "/user").map {
@@ -38,7 +38,9 @@ final class InstanceSearch {
 
     /// Returns the path of a file in the instance directory of the launcher `process`.
     func path(_ name: String, of process: pid_t) -> String? {
-        guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
+        guard let orders = commandSocketPath(of: process), let end = orders.lastIndex(of: "/") else {
+            return nil
+        }
         return orders[...end] + name
     }
 
@@ -64,7 +66,7 @@ final class InstanceSearch {
 
     /// Notifies a launcher's sidecar whether its program is ready for callers. If the request fails, the next readiness check
     /// repeats it.
-    func tell(_ process: pid_t, isReady: Bool) {
+    func reportReadiness(_ process: pid_t, isReady: Bool) {
         guard let socket = post("/readiness", Array((isReady ? "ready" : "unready").utf8), to: process) else {
             return
         }

@@ -4,7 +4,7 @@
 import Primitives
 import Workloads
 
-struct ClockWatch {
+struct ClockStepDetector {
     private static let interval = MonotonicTime.Duration.seconds(2)
     /// The smallest change that is treated as a clock step. It exceeds any slewing between two checks.
     private static let stepMilliseconds: Int64 = 10_000
@@ -13,26 +13,27 @@ struct ClockWatch {
     private var offset: Int64?
 
     /// If the wall clock has stepped, immediately retries the launchers that failed to start their programs.
-    mutating func look(at now: Now, for supervisor: inout InstanceSupervisor) {
+    mutating func retryAfterClockStep(at now: Now, for supervisor: inout InstanceSupervisor) {
         let before: Int64? = offset
         let present: Int64 = now.wall.milliseconds - Int64(now.monotonic.nanoseconds / 1_000_000)
         offset = present
-        guard let before, abs(present - before) > ClockWatch.stepMilliseconds else { return }
-        for entry in supervisor.kept.values where entry.awaitsLaunch {
+        guard let before, abs(present - before) > ClockStepDetector.stepMilliseconds else { return }
+        for entry in supervisor.kept.values where entry.isAwaitingLaunchRetry {
             supervisor.kept[entry.slot]?.failures = 0
             supervisor.kept[entry.slot]?.phase = .idle(due: now.monotonic)
         }
     }
 
-    func next(for supervisor: InstanceSupervisor, at now: MonotonicTime) -> MonotonicTime? {
-        supervisor.kept.values.contains(where: \.awaitsLaunch) ? now + ClockWatch.interval : nil
+    func nextCheckTime(for supervisor: InstanceSupervisor, at now: MonotonicTime) -> MonotonicTime? {
+        supervisor.kept.values.contains(where: \.isAwaitingLaunchRetry)
+            ? now + ClockStepDetector.interval : nil
     }
 }
 
 extension InstanceSupervisor.Kept {
     /// Whether the instance should run, and its last launcher exited before starting the program.
-    fileprivate var awaitsLaunch: Bool {
+    fileprivate var isAwaitingLaunchRetry: Bool {
         guard case .idle = phase, case .exited(code: 125, _)? = lastEnd else { return false }
-        return startsAtOnce
+        return startsImmediately
     }
 }

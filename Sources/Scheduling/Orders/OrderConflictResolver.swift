@@ -27,21 +27,21 @@ package struct OrderTrust: Hashable, Sendable {
         self.revoked = revoked
     }
 
-    package func read(_ bytes: [UInt8]) throws(PlacementOrderError) -> PlacementOrder {
+    package func decodeVerified(_ bytes: [UInt8]) throws(PlacementOrderError) -> PlacementOrder {
         try PlacementOrder(canonical: bytes, verifiedBy: bundle, but: revoked)
     }
 
     /// Returns whether the key that signed this order was revoked, or its root was removed.
-    package func hasEnded(keyOf bytes: [UInt8]) -> Bool {
+    package func hasRevoked(keyOf bytes: [UInt8]) -> Bool {
         guard let certificate = PlacementOrder.certificate(of: bytes) else { return false }
         return certificate.revocableKeyIDs.contains(where: revoked.contains)
             || bundle.isVoidedByRootRemoval(certificate)
     }
 }
 
-package struct OrderDisputes: Sendable {
+package struct OrderConflictResolver: Sendable {
     /// The deployment orders in effect on a host, by key.
-    package typealias Held = [String: (order: PlacementOrder, bytes: [UInt8])]
+    package typealias CurrentOrders = [String: (order: PlacementOrder, bytes: [UInt8])]
 
     package enum Step: Sendable {
         /// Put the order into effect. Under a key with `formerPrefix`, store it as the workload's previous order instead.
@@ -66,20 +66,20 @@ package struct OrderDisputes: Sendable {
     package init() {}
 
     /// Verifies the store's value for `key` against the order in effect, and returns the step to take, if any.
-    package mutating func hear(
-        _ bytes: [UInt8], under key: String, _ held: Held, _ trust: OrderTrust
+    package mutating func resolve(
+        _ bytes: [UInt8], under key: String, _ held: CurrentOrders, _ trust: OrderTrust
     ) throws(PlacementOrderError) -> Step? {
         refused[key] = nil
         guard bytes != held[key]?.bytes else { return nil }
         let order: PlacementOrder
-        do { order = try trust.read(bytes) } catch {
-            keep(bytes, under: key, trust)
+        do { order = try trust.decodeVerified(bytes) } catch {
+            retainRejected(bytes, under: key, trust)
             throw error
         }
         guard !key.hasPrefix(PlacementOrder.formerPrefix) else {
             return .follow(key: PlacementOrder.formerPrefix + order.key, order, bytes)
         }
-        guard let known = held[order.key], !trust.hasEnded(keyOf: known.bytes) else {
+        guard let known = held[order.key], !trust.hasRevoked(keyOf: known.bytes) else {
             return .follow(key: order.key, order, bytes)
         }
         let old = known.order.issuedAt
@@ -91,44 +91,48 @@ package struct OrderDisputes: Sendable {
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
 
-    private mutating func keep(_ bytes: [UInt8], under key: String, _ trust: OrderTrust) {
-        guard refused.values.reduce(bytes.count, { $0 + $1.count }) <= OrderDisputes.refusedBytesMaximum,
+    private mutating func retainRejected(_ bytes: [UInt8], under key: String, _ trust: OrderTrust) {
+        guard
+            refused.values.reduce(bytes.count, { $0 + $1.count })
+                <= OrderConflictResolver.refusedBytesMaximum,
             PlacementOrder.certificate(of: bytes) != nil
         else { return }
         refused[key] = bytes
-        if trust.hasEnded(keyOf: bytes), answersAt[key] == nil {
+        if trust.hasRevoked(keyOf: bytes), answersAt[key] == nil {
             answersAt[key] = MonotonicTime(nanoseconds: 0)
         }
     }
 
     /// Verifies rejected orders again if the trust has changed, and overwrites revoked orders in the store. Call this about once
     /// a second.
-    package mutating func review(_ held: Held, _ trust: OrderTrust, at now: MonotonicTime) -> [Step] {
+    package mutating func reevaluateOrders(_ held: CurrentOrders, _ trust: OrderTrust, at now: MonotonicTime)
+        -> [Step]
+    {
         var steps: [Step] = []
         if trust != judgedBy {
             judgedBy = trust
-            for (key, entry) in held where orphans[key] == nil && trust.hasEnded(keyOf: entry.bytes) {
+            for (key, entry) in held where orphans[key] == nil && trust.hasRevoked(keyOf: entry.bytes) {
                 orphans[key] = now
             }
             for (key, bytes) in refused {
-                if let step = try? hear(bytes, under: key, held, trust) { steps.append(step) }
+                if let step = try? resolve(bytes, under: key, held, trust) { steps.append(step) }
             }
         }
-        orphans = orphans.filter { key, _ in held[key].map { trust.hasEnded(keyOf: $0.bytes) } == true }
+        orphans = orphans.filter { key, _ in held[key].map { trust.hasRevoked(keyOf: $0.bytes) } == true }
         for (key, due) in answersAt where due <= now {
             answersAt[key] = nil
-            guard let found = refused[key], trust.hasEnded(keyOf: found), let own = held[key]?.bytes,
+            guard let found = refused[key], trust.hasRevoked(keyOf: found), let own = held[key]?.bytes,
                 orphans[key] == nil
             else { continue }
             refused[key] = nil
-            answersAt[key] = now + OrderDisputes.answerTimeout
+            answersAt[key] = now + OrderConflictResolver.answerTimeout
             steps.append(.write(key: key, own))
         }
         return steps
     }
 
     /// Returns the keys of the orders with a revoked signature that no valid order has replaced within `answerTimeout`.
-    package func lastingOrphans(at now: MonotonicTime) -> Set<String> {
-        Set(orphans.filter { now - $0.value >= OrderDisputes.answerTimeout }.keys)
+    package func unreplacedRevokedOrders(at now: MonotonicTime) -> Set<String> {
+        Set(orphans.filter { now - $0.value >= OrderConflictResolver.answerTimeout }.keys)
     }
 }

@@ -30,7 +30,7 @@ package struct HostPressure: Hashable, Sendable {
     }
 }
 
-package struct PressureWatch: Sendable {
+package struct PressureMonitor: Sendable {
     /// A measurement of disk and memory, in bytes. A total of 0 means that it couldn't be read.
     package struct Reading: Hashable, Sendable {
         package var diskFree: UInt64 = 0
@@ -81,9 +81,9 @@ package struct PressureWatch: Sendable {
     package init() {}
 
     /// Whether the last reading showed low disk space or memory.
-    package var isRising: Bool { badSince != nil }
+    package var isLastReadingBad: Bool { badSince != nil }
 
-    package mutating func note(_ reading: Reading, at now: MonotonicTime) {
+    package mutating func record(_ reading: Reading, at now: MonotonicTime) {
         let cause = reading.cause
         badSince = cause == nil ? nil : badSince ?? now
         guard let cause, let badSince,

@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Placing {
+extension PlacementContext {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
 
     /// Returns the current or previous order that follows `key`, in the sort order of the shared store's keys.
@@ -25,7 +25,7 @@ extension Placing {
     // MARK: Orders from the mesh command
 
     /// Validates a deployment order, and returns it in the form in which it would be stored.
-    func admit(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
+    func validateOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
         var order = try readFullOrder(bytes)
         // Store a local host order without the host's name, so that it survives a rename of the host.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
@@ -33,7 +33,9 @@ extension Placing {
         }
         let known = orders[order.key]
         let isChange = known.map { order.changesSpec(of: $0.order) } ?? false
-        if let known, scope == .domain, known.order.issuedAt >= order.issuedAt, !isOrphan(known.bytes) {
+        if let known, scope == .domain, known.order.issuedAt >= order.issuedAt,
+            !isSignedByInvalidKey(known.bytes)
+        {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
@@ -41,7 +43,7 @@ extension Placing {
         if let known, scope == .host, !isChange, !hasFallback(known.order) {
             order.issuedAt = known.order.issuedAt
         }
-        return (order, scope == .host ? order.unsigned() : bytes)
+        return (order, scope == .host ? order.encodedUnsigned() : bytes)
     }
 
     /// Writes those orders of a batch that start a workload. If one can't be written, the files already written are reverted to
@@ -54,7 +56,7 @@ extension Placing {
             do throws(RunnerFailure) { try files.save(bytes, as: order.key) } catch {
                 for key in saved {
                     if let current = orders[key]?.bytes {
-                        files.saveSoon(current, as: key, at: now)
+                        files.saveOrScheduleRetry(current, as: key, at: now)
                     } else {
                         files.remove(key)
                     }
@@ -67,16 +69,16 @@ extension Placing {
 
     @discardableResult
     func accept(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
-        let (order, bytes): (PlacementOrder, [UInt8]) = try admit(given)
+        let (order, bytes): (PlacementOrder, [UInt8]) = try validateOrder(given)
         let known = orders[order.key]
         let isChange: Bool = known.map { order.changesSpec(of: $0.order) } ?? false
         switch order.subject {
         case .remove(let name) where scope == .host:
-            forget(name)
+            removeOrders(name)
             apply(order, isNew: true)
             return order
         case .run(_, false, _), .host: try files.save(bytes, as: order.key)
-        case .run, .remove: files.saveSoon(bytes, as: order.key, at: now)
+        case .run, .remove: files.saveOrScheduleRetry(bytes, as: order.key, at: now)
         }
         if let known, isChange { storeFormer(known.bytes, of: order.key, at: now) }
         store?.write(order.key, bytes)
@@ -92,7 +94,7 @@ extension Placing {
     /// Decodes an order, and rejects an outline (an order whose encrypted parts this host can't read), which would replace the
     /// full spec if it were signed again.
     func readFullOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
-        let order = try read(bytes)
+        let order = try decodeAndVerify(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
             "this host has no key for the secrets of \(spec.workload) yet",
@@ -103,19 +105,20 @@ extension Placing {
         formerOrders[key] = bytes
         refreshFallback(of: key)
         // In a domain the file isn't synced, because the shared store also has the order.
-        files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
+        files.saveOrScheduleRetry(
+            bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.write(PlacementOrder.formerPrefix + key, bytes)
     }
 
     /// Drops a local workload that the domain has taken over.
-    func release(_ name: WorkloadName) {
-        forget(name)
-        placer.release(name)
+    func releaseToDomain(_ name: WorkloadName) {
+        removeOrders(name)
+        placer.releaseWorkload(name)
         updates.schedule(name, by: nil)
         isOutdated = true
     }
 
-    private func forget(_ name: WorkloadName) {
+    private func removeOrders(_ name: WorkloadName) {
         let key = PlacementOrder.key(of: name)
         orders[key] = nil
         formerOrders[key] = nil
@@ -137,10 +140,10 @@ extension Placing {
                 files.remove(key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
-            } else if isOrphan(bytes), let order = PlacementOrder(accepted: bytes) {
+            } else if isSignedByInvalidKey(bytes), let order = PlacementOrder(accepted: bytes) {
                 install(order, bytes)
             } else {
-                do throws(RunnerFailure) { install(try read(bytes), bytes) } catch {
+                do throws(RunnerFailure) { install(try decodeAndVerify(bytes), bytes) } catch {
                     log(
                         "\(paths.orderFile(key, scope)) ignored: \(error); "
                             + "the deployment settings in this file were not restored")
@@ -151,18 +154,18 @@ extension Placing {
 
     /// Creates a local order for a spec without one, such as an instance of an earlier release or one whose
     /// order was lost.
-    func restore(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
+    func createLocalOrder(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
-        files.saveSoon(order.unsigned(), as: order.key, at: now)
-        install(order, order.unsigned())
+        files.saveOrScheduleRetry(order.encodedUnsigned(), as: order.key, at: now)
+        install(order, order.encodedUnsigned())
     }
 
     func receive(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
         if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.bytes(of: key) { return }
         let trust = try trust.current()
         do throws(PlacementOrderError) {
-            if let step = try disputes.hear(bytes, under: key, orders, trust) { execute(step, at: now) }
+            if let step = try disputes.resolve(bytes, under: key, orders, trust) { execute(step, at: now) }
         } catch { throw RunnerFailure(error) }
     }
 
@@ -170,10 +173,11 @@ extension Placing {
     func revalidateOrders(at now: MonotonicTime) {
         guard store != nil, nextRevalidationAt <= now, let trust = try? trust.current() else { return }
         nextRevalidationAt = now + Limits.heartbeatInterval / 2
-        for step in disputes.review(orders, trust, at: now) { execute(step, at: now) }
-        let orphans = disputes.lastingOrphans(at: now).sorted().compactMap { key -> Setback? in
+        for step in disputes.reevaluateOrders(orders, trust, at: now) { execute(step, at: now) }
+        let orphans = disputes.unreplacedRevokedOrders(at: now).sorted().compactMap {
+            key -> DeploymentSetback? in
             guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
-            return Setback(name, version: order.version, .orphaned)
+            return DeploymentSetback(name, version: order.version, .orphaned)
         }
         guard orphans != facts.setbacks.filter({ $0.cause == .orphaned }) else { return }
         facts.setbacks = facts.setbacks.filter { $0.cause != .orphaned } + orphans
@@ -181,20 +185,20 @@ extension Placing {
     }
 
     /// Executes a step without syncing to disk, because other hosts have these orders too.
-    private func execute(_ step: OrderDisputes.Step, at now: MonotonicTime) {
+    private func execute(_ step: OrderConflictResolver.Step, at now: MonotonicTime) {
         switch step {
         case .write(let key, let bytes): store?.write(key, bytes)
         case .follow(let key, let order, let bytes):
-            files.saveSoon(bytes, as: key, isSynced: false, at: now)
-            seals.sealing.doubt(key)
+            files.saveOrScheduleRetry(bytes, as: key, isSynced: false, at: now)
+            seals.sealing.markForRepairCheck(key)
             guard key != order.key else { return install(order, bytes) }
             formerOrders[order.key] = bytes
             refreshFallback(of: order.key)
         }
     }
 
-    private func isOrphan(_ bytes: [UInt8]) -> Bool {
-        scope == .domain && (try? trust.current())?.hasEnded(keyOf: bytes) == true
+    private func isSignedByInvalidKey(_ bytes: [UInt8]) -> Bool {
+        scope == .domain && (try? trust.current())?.hasRevoked(keyOf: bytes) == true
     }
 
     func install(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
@@ -206,13 +210,15 @@ extension Placing {
         }
         facts.setbacks.removeAll { $0.workload == name }
         if !isNew, order.issuedAt < known.issuedAt {
-            facts.setbacks.append(Setback(name, version: known.version, .undone))
-        } else if known.origin?.host == host, order.overrides(known), let other = order.origin?.host {
-            facts.setbacks.append(Setback(name, version: known.version, .overridden(by: other)))
+            facts.setbacks.append(DeploymentSetback(name, version: known.version, .undone))
+        } else if known.origin?.host == host, order.overwritesUnseenChange(known),
+            let other = order.origin?.host
+        {
+            facts.setbacks.append(DeploymentSetback(name, version: known.version, .overridden(by: other)))
         }
     }
 
-    func read(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    func decodeAndVerify(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         guard scope == .domain else {
             if let order = try? PlacementOrder(unsigned: bytes) { return order }
             throw RunnerFailure(
@@ -220,7 +226,9 @@ extension Placing {
                 fix: "install the same version of mesh and mesh-runner")
         }
         let trust = try trust.current()
-        do throws(PlacementOrderError) { return try trust.read(bytes) } catch { throw RunnerFailure(error) }
+        do throws(PlacementOrderError) { return try trust.decodeVerified(bytes) } catch {
+            throw RunnerFailure(error)
+        }
     }
 
     // MARK: Passing orders to the placer
@@ -241,11 +249,11 @@ extension Placing {
             }
             let work = work(of: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
-            updates.schedule(spec.workload, by: work.isWanted ? order : nil)
+            updates.schedule(spec.workload, by: work.shouldRun ? order : nil)
             var placed = PlacedSpec(work)
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
-            placer.take(placed, isNew: isNew)
-            facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
+            placer.update(placed, isNew: isNew)
+            facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(to: spec) : nil
             // Refresh the images now, because a placement forecast would otherwise treat them as missing until the next periodic check.
             if scope == .domain { refreshImages(of: spec) }
             // Rescan the volumes immediately, because the workload's volumes may have just been moved here.
@@ -259,40 +267,42 @@ extension Placing {
         case .remove(let name):
             var placed = PlacedSpec(workload: name, version: 0)
             placed.isRemoved = true
-            placer.take(placed)
+            placer.update(placed)
             works[name] = nil
             trackRun(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
             updates.schedule(name, by: nil)
             changed.insert(name)
-        case .host(host, _, _) where isAboutPredecessor(order):
+        case .host(host, _, _) where isAboutReplacedHost(order):
             store?.nextCheckAt = MonotonicTime.current()
             facts.duty = .open
             facts.labels = [:]
-            placer.begin(after: order.lastGivenUpRun)
+            placer.advanceStartTime(after: order.lostHostCutoffMilliseconds)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
-            facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
+            facts.duty = HostStatus.SchedulingStatus(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
             for (order, _) in orders.values where order.spec != nil { apply(order, isNew: false) }
         case .host(let name, PlacementOrder.removedDuty, _):
-            placer.forget(name, before: order.lastGivenUpRun)
+            placer.removeHost(name, before: order.lostHostCutoffMilliseconds)
         case .host(let name, _, _):
             // Replay the readmitted host's status, which may have arrived before this order and isn't sent again until it changes.
             guard placer.readmit(name), let status = store?.statuses[name] else { return }
-            placer.take(status, at: MonotonicTime.current())
+            placer.update(status, at: MonotonicTime.current())
         }
     }
 
-    private func work(of spec: WorkloadSpec, version: UInt64, isStopped: Bool) -> PlacedList.Work {
-        var work = PlacedList.Work(spec.workload)
+    private func work(of spec: WorkloadSpec, version: UInt64, isStopped: Bool)
+        -> PlacedWorkloadList.PlacedWorkload
+    {
+        var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
         work.version = version
         work.source = spec.source
         work.volumes = spec.volumes
         work.placement = spec.placement
         work.needs = spec.needs
-        if isStopped || isReplaced(spec) { work.placement.count = .number(0) }
+        if isStopped || isReplacedByGateway(spec) { work.placement.count = .number(0) }
         // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
@@ -305,13 +315,13 @@ extension Placing {
     }
 
     /// Returns whether the workload is meant to run, now or after a pause.
-    func staysUp(_ name: WorkloadName) -> Bool {
-        works[name]?.isWanted == true || order(of: name)?.isPause == true
+    func isMeantToRun(_ name: WorkloadName) -> Bool {
+        works[name]?.shouldRun == true || order(of: name)?.isPause == true
     }
 
     /// Returns whether the spec is a port relay that only hosts of earlier releases need, because the gateway opens its ports on
     /// this host.
-    func isReplaced(_ spec: WorkloadSpec) -> Bool {
+    func isReplacedByGateway(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
                 order.spec.map { !$0.published.isEmpty && $0.workload.portRelay == spec.workload } ?? false
@@ -319,9 +329,9 @@ extension Placing {
     }
 
     /// The orders whose published ports should be open.
-    var publishing: [PlacementOrder] {
+    var ordersWithOpenPorts: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
-            order.spec.map { !$0.published.isEmpty && staysUp($0.workload) } ?? false
+            order.spec.map { !$0.published.isEmpty && isMeantToRun($0.workload) } ?? false
         }
     }
 }

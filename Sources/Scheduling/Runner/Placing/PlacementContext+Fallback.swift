@@ -12,12 +12,12 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension Placing {
+extension PlacementContext {
     /// Recomputes a workload's fallback after its current or previous order has changed.
     func refreshFallback(of key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil
-        guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? read(bytes),
+        guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? decodeAndVerify(bytes),
             fallback.key == key
         else { return }
         fallbacks[name] = fallback
@@ -27,10 +27,12 @@ extension Placing {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
-    func fallBack(_ supervisor: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void) {
+    func rollBackFailedVersions(
+        _ supervisor: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void
+    ) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
-                !placer.hasProved(name),
+                !placer.hasProvedNewestVersion(name),
                 WallTime.current() < fallback.issuedAt + Limits.trialDuration
             else {
                 fallbacks[name] = nil
@@ -42,23 +44,24 @@ extension Placing {
                 continue
             }
             log("rolling back \(name) to its previous version")
-            files.saveSoon(bytes, as: fallback.key, at: now)
+            files.saveOrScheduleRetry(bytes, as: fallback.key, at: now)
             store?.write(fallback.key, bytes)
             install(fallback, bytes)
             storeFormer(failed.bytes, of: fallback.key, at: now)
-            facts.setbacks.append(Setback(name, version: version, cause))
+            facts.setbacks.append(DeploymentSetback(name, version: version, cause))
         }
     }
 }
 
 extension InstanceSupervisor {
     /// Returns the cause if an instance of this version has failed or is unhealthy, otherwise nil.
-    fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64) -> Setback
+    fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64)
+        -> DeploymentSetback
         .Cause?
     {
         for entry in instances(of: name)
         where entry.placement.scope == scope && entry.placement.version == version {
-            if let health = entry.standing, health.state == .unhealthy,
+            if let health = entry.overallHealth, health.state == .unhealthy,
                 entry.isRunning || entry.endsUnhealthy != nil
             {
                 return .unhealthy(health.reason)

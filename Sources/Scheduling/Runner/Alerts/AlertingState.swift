@@ -6,9 +6,9 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct Alerting {
+struct AlertingState {
     /// The state of this host's deliveries to one receiver.
-    struct Channel {
+    struct DeliveryState {
         var running: (process: pid_t, message: AlertMessage)?
         var failures: UInt64 = 0
         var waitsUntil = MonotonicTime(nanoseconds: 0)
@@ -23,15 +23,15 @@ struct Alerting {
     var isUnshared = true
     /// The timestamp of the alert settings that each other manager has.
     private(set) var settingsTimes: [String: WallTime] = [:]
-    var channels: [String: Channel] = [:]
-    var view = DomainWatch()
+    var channels: [String: DeliveryState] = [:]
+    var view = DomainHealthMonitor()
     /// The time of the next timer-driven update, or nil if none is needed.
     var next: MonotonicTime?
     private var saved: AlertStatus
     private var isUnsaved = false
     private var stamp: ChangeStamp?
 
-    var isOn: Bool { !settings.receivers.isEmpty }
+    var hasReceivers: Bool { !settings.receivers.isEmpty }
 
     init(_ paths: MeshPaths) {
         self.paths = paths
@@ -53,11 +53,11 @@ struct Alerting {
             )
             .flatMap(AlertSettings.init(canonical:)), read.replaces(settings)
         else { return false }
-        follow(read)
+        applySettings(read)
         return true
     }
 
-    private mutating func follow(_ new: AlertSettings) {
+    private mutating func applySettings(_ new: AlertSettings) {
         settings = new
         isUnshared = true
         // Reset the backoff, so that a corrected password is tried immediately.
@@ -70,14 +70,14 @@ struct Alerting {
         settingsTimes[record.host] = theirs.time
         status.ledger.merge(ledger)
         guard theirs.replaces(settings) else { return }
-        follow(theirs)
+        applySettings(theirs)
         isUnsaved = true
     }
 
     /// Saves the settings and the status. If the disk is full, both stay in memory, and the next call tries again.
     mutating func save() {
         status.settingsTime = settings.time
-        guard isUnsaved || status != saved, (try? makeOwnDirectory(paths.alertsDirectory)) != nil else {
+        guard isUnsaved || status != saved, (try? makePrivateDirectory(paths.alertsDirectory)) != nil else {
             return
         }
         if isUnsaved, (try? FileBytes.replace(paths.alertSettingsFile, with: settings.encoded())) != nil {

@@ -4,7 +4,7 @@
 import Primitives
 import Workloads
 
-package struct Trouble: Hashable, Sendable {
+package struct AlertCondition: Hashable, Sendable {
     package enum Kind: String, Sendable, CaseIterable {
         case hostLost = "host-lost"
         case unhealthy, restarting, failed, disk, memory, backup, certificate, copy
@@ -13,7 +13,7 @@ package struct Trouble: Hashable, Sendable {
         case guestToken = "guest-token"
         case severalHomes = "several-homes"
 
-        package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
+        package var concernsService: Bool { self == .unhealthy || self == .restarting || self == .failed }
 
         /// The path of the runbook page that explains how to fix this kind of problem.
         package var runbook: String {
@@ -40,15 +40,15 @@ package struct Trouble: Hashable, Sendable {
 
     package init(_ kind: Kind, _ name: String = "", on host: String, _ text: String) {
         self.kind = kind
-        self.name = name.cut(to: 200)
+        self.name = name.truncated(to: 200)
         self.host = host
-        self.text = text.cut(to: Limits.historyTextBytesMaximum)
+        self.text = text.truncated(to: Limits.historyTextBytesMaximum)
     }
 
     /// A key that is equal for all reports of the same problem. A failing service has one key, regardless of how many hosts it
     /// fails on.
     package var key: String {
-        "\(kind.isOfService ? "service" : kind.rawValue) \(name.isEmpty ? host : name)"
+        "\(kind.concernsService ? "service" : kind.rawValue) \(name.isEmpty ? host : name)"
     }
 
     package var title: String {
@@ -78,7 +78,7 @@ package struct Trouble: Hashable, Sendable {
     package init?(_ item: CBOR) {
         let parts = item.asArray?.compactMap(\.asText) ?? []
         guard parts.count >= 4, let kind = Kind(rawValue: parts[0]) else { return nil }
-        self.init(kind, parts[1], on: parts[2].cut(to: 64), parts[3])
+        self.init(kind, parts[1], on: parts[2].truncated(to: 64), parts[3])
     }
 }
 
@@ -86,9 +86,9 @@ package struct Trouble: Hashable, Sendable {
 package struct HostReport: Hashable, Sendable {
     /// The revision of the host's last `ManagerRecord`, or 0 if it has none.
     package let revision: UInt64
-    package let troubles: [Trouble]
+    package let troubles: [AlertCondition]
 
-    package init(revision: UInt64, troubles: [Trouble]) {
+    package init(revision: UInt64, troubles: [AlertCondition]) {
         self.revision = revision
         self.troubles = Array(troubles.prefix(Limits.reportedTroublesMaximum))
     }
@@ -98,7 +98,7 @@ package struct HostReport: Hashable, Sendable {
     package init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 2), let revision = fields[0]?.asCounter
         else { return nil }
-        self.init(revision: revision, troubles: fields.parsableElements(1, as: Trouble.init))
+        self.init(revision: revision, troubles: fields.parsableElements(1, as: AlertCondition.init))
     }
 }
 

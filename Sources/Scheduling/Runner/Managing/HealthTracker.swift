@@ -12,8 +12,8 @@ import Orders
 import Primitives
 import Workloads
 
-package struct HealthWatch: Sendable {
-    package enum Answer: Hashable, Sendable {
+package struct HealthTracker: Sendable {
+    package enum CheckResult: Hashable, Sendable {
         case well
         case ill(String)
         case notAsked(String)
@@ -35,18 +35,18 @@ package struct HealthWatch: Sendable {
     }
 
     /// Makes the next check due immediately, because the program has only just started.
-    mutating func restartPauses(at now: MonotonicTime) {
+    mutating func resetBackoff(at now: MonotonicTime) {
         guard health.state == .starting, !isChecking else { return }
         (next, pause) = (now, Limits.firstHealthPause)
     }
 
-    package mutating func begin(at now: MonotonicTime) {
+    package mutating func beginCheck(at now: MonotonicTime) {
         isChecking = true
         next = now + check.timeout
     }
 
     /// Records a check's result, and returns whether the program has just become unhealthy.
-    package mutating func finish(_ answer: Answer, at now: MonotonicTime) -> Bool {
+    package mutating func finishCheck(_ answer: CheckResult, at now: MonotonicTime) -> Bool {
         isChecking = false
         let was = health.state
         switch answer {

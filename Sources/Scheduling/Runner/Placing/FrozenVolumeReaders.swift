@@ -11,27 +11,27 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class FrozenReaders {
+final class FrozenVolumeReaders {
     /// The instances that read frozen files on this host, each with the volume that those files substitute for.
     private var volumes: [Slot: String] = [:]
 
     /// Marks the directories that hold frozen files instead of a real volume. The host status omits them, and the host agent sets
     /// them aside.
-    func markDirectories(_ supervisor: InstanceSupervisor, _ placing: Placing) {
+    func markDirectories(_ supervisor: InstanceSupervisor, _ placing: PlacementContext) {
         volumes = volumes.filter { supervisor.kept[$0.key] != nil }
         for entry in supervisor.kept.values where entry.isWanted && entry.placement.scope == .domain {
             for (volume, homes) in placing.homes(ofUntied: entry.spec)
             where !homes.contains(placing.host) && placing.facts.details.record(of: volume) == nil {
                 volumes[entry.slot] = volume
                 guard placing.facts.volumes.remove(volume) != nil else { continue }
-                try? makeOwnDirectory(placing.paths.volumeRecordsDirectory)
+                try? makePrivateDirectory(placing.paths.volumeRecordsDirectory)
                 try? FileBytes.replace(placing.paths.frozenMarkerFile(of: volume), with: [])
             }
         }
     }
 
     /// Stops tracking the instances whose real volume has moved to this host, and calls `body` for each.
-    func removeOutdated(_ placing: Placing, _ body: (Slot, _ volume: String) -> Void) {
+    func removeOutdated(_ placing: PlacementContext, _ body: (Slot, _ volume: String) -> Void) {
         for (slot, volume) in volumes where placing.facts.details.record(of: volume) != nil {
             volumes[slot] = nil
             body(slot, volume)

@@ -14,16 +14,16 @@ import Primitives
 import SystemIO
 import Workloads
 
-enum SessionMove {
+enum SessionRuntimeMigration {
     static func run(from session: MeshPaths, to lasting: MeshPaths) throws(RunnerFailure) {
         guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
-        try makeOwnDirectory(lasting.nodeDirectory)
-        try makeOwnDirectory(lasting.instancesDirectory)
+        try makePrivateDirectory(lasting.nodeDirectory)
+        try makePrivateDirectory(lasting.instancesDirectory)
         // Retry, because a sidecar that loses its node has another one started within 100 ms.
         for _ in 0..<50 where isDirectory(session.nodeDirectory) {
-            endNode(session)
+            stopNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {
-                try checked(FileBytes.replace(lasting.issuerRightsFile, with: rights))
+                try withRunnerFailure(FileBytes.replace(lasting.issuerRightsFile, with: rights))
             }
             let former = session.nodeDirectory + ".former"
             rename(session.nodeDirectory, former)
@@ -40,10 +40,10 @@ enum SessionMove {
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
 
-    private static func endNode(_ paths: MeshPaths) {
-        guard let node = RunnerSocket.server(at: paths.topicsSocket), node > 1 else { return }
+    private static func stopNode(_ paths: MeshPaths) {
+        guard let node = RunnerSocket.listeningProcess(at: paths.topicsSocket), node > 1 else { return }
         kill(node, SIGTERM)
-        for _ in 0..<Limits.nodeEndMilliseconds where RunnerSocket.answers(at: paths.topicsSocket) {
+        for _ in 0..<Limits.nodeEndMilliseconds where RunnerSocket.isListening(at: paths.topicsSocket) {
             usleep(1_000)
         }
     }

@@ -9,7 +9,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct SealWatch {
+struct SealingState {
     var sealing = OrderSealing(seed: Sealer.random())
     /// When keys, trust and the hosts of earlier releases are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
@@ -21,11 +21,11 @@ struct SealWatch {
     fileprivate var readers: Set<Certificate> = []
 }
 
-extension Placing {
+extension PlacementContext {
     /// Dequeues the pending writes, and encrypts the orders among them. Orders stay queued until the store has been read and
     /// their recipients are known.
     func takeUpdates() -> [(key: String, value: [UInt8])] {
-        let isReached = store?.isReached == true
+        let isReached = store?.isConnected == true
         let updates = store?.takeUpdates { isReached || OrderSealing.workload(of: $0) == nil } ?? []
         // Reload the keys, so that a host that was just removed can't read further orders.
         if updates.contains(where: { OrderSealing.workload(of: $0.key) != nil }) { readKeys() }
@@ -35,7 +35,7 @@ extension Placing {
     }
 
     /// Decrypts an order from the shared store. Returns nil if the value should be ignored.
-    func opened(order value: [UInt8], under key: String) -> [UInt8]? {
+    func decrypt(order value: [UInt8], under key: String) -> [UInt8]? {
         let name = OrderSealing.workload(of: key)
         guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
         guard bytes != self.bytes(of: key), let new = PlacementOrder(accepted: bytes),
@@ -70,7 +70,7 @@ extension Placing {
 
     /// Adds refusals on behalf of a host of an earlier release, which doesn't report the orders that it can't
     /// read.
-    func withRefusals(_ status: HostStatus) -> HostStatus {
+    func addingImpliedRefusals(_ status: HostStatus) -> HostStatus {
         var status = status
         for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
             status.refusals[work.workload] = HostStatus.Refusal(
@@ -88,7 +88,7 @@ extension Placing {
             seals.nextCheckAt = now + Limits.heartbeatInterval / 2
             readKeys()
             readEarlierHosts(at: now)
-            for (key, value) in seals.sealing.takeRecords() { store?.write(key, value) }
+            for (key, value) in seals.sealing.takeUnpublishedRecords() { store?.write(key, value) }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
                 // Resend the status only if it has encrypted parts, or each joining host would make all others resend theirs.
@@ -96,7 +96,7 @@ extension Placing {
                 isOutdated = true
             }
         }
-        let keys = seals.sealing.repairs(
+        let keys = seals.sealing.keysDueForRepair(
             held: bytes, precedes: { $0 < host && placer.isAlive($0, at: now) }, at: now)
         for key in keys { if let bytes = bytes(of: key) { store?.write(key, bytes) } }
     }
@@ -104,7 +104,7 @@ extension Placing {
     /// Loads this host's decryption keys. A key is reloaded only if its certificate has changed.
     func readKeys() {
         guard let trust = try? trust.current() else { return }
-        let paths = paths.withDomain
+        let paths = paths.withCurrentDomain
         var files = [(certificate: paths.issuerCertificateFile, key: paths.issuerKeyFile)]
         for directory in Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted() {
             files.append((directory + "/placement.cert", directory + "/placement.key"))
@@ -123,20 +123,24 @@ extension Placing {
             isOutdated = true
             store?.nextCheckAt = MonotonicTime.current()
         }
-        seals.sealing.use(files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
+        seals.sealing.updateKeysAndTrust(
+            files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
     }
 
     private func readEarlierHosts(at now: MonotonicTime) {
-        let others = placer.others.filter(\.isOfEarlierRelease).map {
+        let others = placer.otherHostStatuses.filter(\.isOfEarlierRelease).map {
             (hostStatus: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
         }
-        var earlier = EarlierHosts()
+        var earlier = PlainTextOrderHosts()
         if !others.isEmpty || !leases.all.isEmpty {
             let file = FileBytes.read(
-                paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
+                paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum,
+                followsLink: false)
             let known = file.flatMap { try? KnownHosts(canonical: $0) }
             seals.invitations = (known?.hosts ?? [:]).mapValues(\.names).filter { !$0.value.isEmpty }
-            if !others.isEmpty { earlier = EarlierHosts(others, known: known?.hosts ?? [:], own: host) }
+            if !others.isEmpty {
+                earlier = PlainTextOrderHosts(others, known: known?.hosts ?? [:], own: host)
+            }
         }
         guard earlier != facts.earlier else { return }
         (facts.earlier, seals.sealing.earlier, isOutdated) = (earlier, earlier, true)

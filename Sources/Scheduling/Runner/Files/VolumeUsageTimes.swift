@@ -8,7 +8,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct VolumeUses {
+struct VolumeUsageTimes {
     private let paths: MeshPaths
     /// The time of each volume's last use in seconds since 1970, keyed by `NAMESPACE/NAME`.
     private var noted: [String: UInt64] = [:]
@@ -22,7 +22,7 @@ struct VolumeUses {
     }
 
     /// Records that a program that uses these volumes is starting or has exited.
-    mutating func note(_ volumes: [String], at time: WallTime) {
+    mutating func recordUse(_ volumes: [String], at time: WallTime) {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
         noted = noted.filter {
@@ -36,7 +36,7 @@ struct VolumeUses {
     /// Returns the time of each volume's last use.
     ///
     /// - Parameter inUse: the volumes whose programs are running.
-    func times(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
+    func lastUseTimes(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
         var times: [String: UInt64] = [:]
         for volume in volumes {
             // A volume that was filled manually after its last recorded use has a later change time on its directory.
@@ -47,7 +47,7 @@ struct VolumeUses {
     }
 
     /// Adds this host's named volumes, and its records of volumes and copies, to the facts for its host status.
-    static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
+    static func collectVolumeFacts(_ paths: MeshPaths, into facts: inout HostPlacer.LocalHostState) {
         func names(_ directory: String) -> [String] {
             FileBytes.names(in: directory).filter { !$0.hasPrefix(".") }
         }
@@ -57,7 +57,7 @@ struct VolumeUses {
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
-        if facts.details.machine == 0 { facts.details.machine = machine(paths) }
+        if facts.details.machine == 0 { facts.details.machine = machineID(paths) }
         facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsDirectory).filter {
             !$0.contains(".")
         }
@@ -88,7 +88,7 @@ struct VolumeUses {
     }
 
     /// Returns the machine's random ID, generating it on the first call. Returns 0 if the ID can't be stored.
-    private static func machine(_ paths: MeshPaths) -> UInt64 {
+    private static func machineID(_ paths: MeshPaths) -> UInt64 {
         if let known = FileBytes.text(paths.machineIDFile).flatMap({ UInt64($0) }) { return known }
         let drawn = UInt64.random(in: 1 ... .max)
         return (try? FileBytes.replace(paths.machineIDFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn

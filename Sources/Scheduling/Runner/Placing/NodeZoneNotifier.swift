@@ -6,13 +6,13 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct NodeNotice {
+struct NodeZoneNotifier {
     /// The zone last sent to the node: `nil` if nothing was sent yet, `.some(nil)` if "no zone" was sent.
     private var told: Zone??
 
     /// Sends the zone to the node unless it was already sent; the node retains it. If the node isn't running, the next call tries
     /// again.
-    mutating func tell(_ zone: Zone?, _ paths: MeshPaths) {
+    mutating func sendZone(_ zone: Zone?, _ paths: MeshPaths) {
         guard told != .some(zone) else { return }
         guard let socket = Socket.connected(to: paths.topicsSocket, isBlocking: false) else { return }
         defer { close(socket) }

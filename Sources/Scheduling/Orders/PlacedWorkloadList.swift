@@ -4,13 +4,13 @@ import Identity
 import Primitives
 import Workloads
 
-package struct PlacedList: Hashable, Sendable {
-    package struct Work: Hashable, Sendable {
+package struct PlacedWorkloadList: Hashable, Sendable {
+    package struct PlacedWorkload: Hashable, Sendable {
         package var workload: WorkloadName
         /// The path of the file that the workload was applied from, on the host where it was applied.
         package var source = ""
         /// The workload's only host; empty if any host may run it.
-        package var home: String { placement.home }
+        package var homeHost: String { placement.home }
         package var version: UInt64 = 0
         /// The workload's placement settings. The instance count is 0 while it is stopped.
         @Boxed package var placement = PlacementSettings()
@@ -18,14 +18,14 @@ package struct PlacedList: Hashable, Sendable {
         /// The workload's named volumes, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
         /// Whether any instance should run.
-        package var isWanted: Bool { placement.count != .number(0) }
+        package var shouldRun: Bool { placement.count != .number(0) }
 
         package init(_ workload: WorkloadName) { self.workload = workload }
     }
 
     /// The name of the runner's host.
     package var host = ""
-    package var works: [Work] = []
+    package var works: [PlacedWorkload] = []
     /// Whether the hosts' shared state has been read; otherwise the list may be stale.
     package var isHeard = false
     /// The last encoded `HostStatus` of each former host, which has since been removed from scheduling.
@@ -34,7 +34,7 @@ package struct PlacedList: Hashable, Sendable {
     package init() {}
 }
 
-extension PlacedList {
+extension PlacedWorkloadList {
     var item: CBOR {
         .array([
             .array(works.map(\.item)), .bool(isHeard), .byteStrings(formerHosts), .text(host),
@@ -43,14 +43,14 @@ extension PlacedList {
 
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "placed workloads")
-        works = try fields.array(0).map(Work.init)
+        works = try fields.array(0).map(PlacedWorkload.init)
         isHeard = try fields.bool(1)
         formerHosts = try fields.byteStrings(2)
         host = try fields.text(3)
     }
 }
 
-extension PlacedList.Work {
+extension PlacedWorkloadList.PlacedWorkload {
     fileprivate var item: CBOR {
         .array([
             .text(workload.namespace), .text(workload.name), .text(source), .unsigned(version),

@@ -7,7 +7,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-enum DaemonHolder {
+enum DaemonReaper {
     static func run(_ command: [String]) -> Int32 {
         mesh_adopt_orphans()
         var all = sigset_t()

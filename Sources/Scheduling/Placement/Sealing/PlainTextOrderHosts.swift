@@ -7,7 +7,7 @@
 import Identity
 import Primitives
 
-package struct EarlierHosts: Hashable, Sendable {
+package struct PlainTextOrderHosts: Hashable, Sendable {
     /// For each host whose status is from a release without encrypted orders, the workload names that it has proved it may run.
     package private(set) var names: [String: [IdentityPattern]] = [:]
     private var living: Set<String> = []
@@ -30,19 +30,19 @@ package struct EarlierHosts: Hashable, Sendable {
     }
 
     /// Returns whether the workload's deployment orders must be written in plain text.
-    package func needPlainText(of name: WorkloadName) -> Bool {
+    package func requirePlainTextOrders(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || living.contains { mayRun($0, name) }
     }
 
     /// Returns whether the workload's orders that are already in plain text must stay so, because an unresponsive old host may
     /// come back.
-    func keepPlainText(of name: WorkloadName) -> Bool {
+    func retainPlainTextOrders(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || names.keys.contains { mayRun($0, name) }
     }
 
     /// Returns whether `host` can't read the workload's orders. Such a host neither runs its instances nor coordinates their placement.
     package func isUnaware(_ host: String, of name: WorkloadName) -> Bool {
-        names[host] != nil && !keepPlainText(of: name)
+        names[host] != nil && !retainPlainTextOrders(of: name)
     }
 
     private func mayRun(_ host: String, _ name: WorkloadName) -> Bool {

@@ -5,7 +5,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct UsageWatch {
+struct UsageAverager {
     private struct Series {
         let process: Int32
         var samples: [(time: MonotonicTime, usage: ProcessUsage)]
@@ -16,7 +16,7 @@ struct UsageWatch {
     /// Adds a usage sample.
     ///
     /// - Parameter process: the instance's launcher. Samples of an earlier launcher are discarded.
-    mutating func note(_ slot: Slot, _ process: Int32, _ usage: ProcessUsage, at now: MonotonicTime) {
+    mutating func addSample(_ slot: Slot, _ process: Int32, _ usage: ProcessUsage, at now: MonotonicTime) {
         var known = series[slot] ?? Series(process: process, samples: [])
         if known.process != process { known = Series(process: process, samples: []) }
         known.samples.removeAll { now - $0.time > Limits.usageWindow }
@@ -24,7 +24,7 @@ struct UsageWatch {
         series[slot] = known
     }
 
-    mutating func keep(only slots: Set<Slot>) { series = series.filter { slots.contains($0.key) } }
+    mutating func retainSamples(only slots: Set<Slot>) { series = series.filter { slots.contains($0.key) } }
 
     /// The usage of the instances that have been sampled for long enough.
     var usages: [Slot: InstanceScaler.Usage] {

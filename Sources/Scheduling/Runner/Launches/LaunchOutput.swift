@@ -6,7 +6,7 @@ import Identity
 import SystemIO
 import Workloads
 
-enum Output {
+enum LaunchOutput {
     private static let bytesMaximum = 16 << 20
 
     static func path(in directory: String) -> String { directory + "/output" }
@@ -27,28 +27,28 @@ enum Output {
         let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"
         }
-        let closed = logs.filter { lines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }
-        let log = closed.max { written($0) < written($1) } ?? ""
+        let closed = logs.filter { trailingLines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }
+        let log = closed.max { modificationTime($0) < modificationTime($1) } ?? ""
         let launcher = path(in: files.directory(name))
-        guard written(log) > written(launcher) else {
-            return words(lines(launcher).last ?? [])
+        guard modificationTime(log) > modificationTime(launcher) else {
+            return truncatedText(trailingLines(launcher).last ?? [])
         }
-        let said = lines(log).compactMap { OutputLine($0) }.last { $0.stream != .mesh }
-        return words(said?.text ?? [])
+        let said = trailingLines(log).compactMap { OutputLine($0) }.last { $0.stream != .mesh }
+        return truncatedText(said?.text ?? [])
     }
 
-    private static func words(_ line: ArraySlice<UInt8>) -> String {
+    private static func truncatedText(_ line: ArraySlice<UInt8>) -> String {
         String(String(decoding: line, as: UTF8.self).prefix(300))
     }
 
     /// Returns a file's modification time in nanoseconds since 1970, or 0 if the file is missing or empty.
-    private static func written(_ path: String) -> Int {
+    private static func modificationTime(_ path: String) -> Int {
         var status = stat()
         guard stat(path, &status) == 0, status.st_size > 0 else { return 0 }
         return status.st_mtim.tv_sec * 1_000_000_000 + status.st_mtim.tv_nsec
     }
 
-    private static func lines(_ path: String) -> [ArraySlice<UInt8>] {
+    private static func trailingLines(_ path: String) -> [ArraySlice<UInt8>] {
         let file = Glibc.open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return [] }
         defer { close(file) }

@@ -60,7 +60,7 @@ struct SharedStore {
     }
 
     /// Whether the store has been read completely, so that this host's messages reach the other hosts.
-    var isReached: Bool { syncedAt != nil }
+    var isConnected: Bool { syncedAt != nil }
 
     /// Queues a message for the hosts that are listening. Delivery isn't guaranteed: the message is dropped if too many are queued.
     mutating func publish(_ message: [UInt8]) {
@@ -81,15 +81,15 @@ struct SharedStore {
 
     var hasUpdates: Bool { !updates.isEmpty || !heartbeat.isEmpty }
 
-    mutating func leave() { syncedAt = nil }
+    mutating func markDisconnected() { syncedAt = nil }
 
-    func decidesAt(after now: MonotonicTime) -> MonotonicTime {
+    func nextDecisionTime(after now: MonotonicTime) -> MonotonicTime {
         syncedAt.flatMap { $0 > now ? min($0, nextCheckAt) : nil } ?? nextCheckAt
     }
 }
 
-extension Placing {
-    func enterStore() {
+extension PlacementContext {
+    func beginStoreSync() {
         let keys = Set(allKeys)
         store?.syncedAt = nil
         store?.shown = nil
@@ -99,7 +99,7 @@ extension Placing {
         store?.sentReport = nil
         store?.missing = keys
         reports.hasEntered = true
-        seals.sealing.enterStore()
+        seals.sealing.resetStoreView()
         readKeys()
         isOutdated = true
     }
@@ -113,7 +113,7 @@ extension Placing {
             store?.hasRoutes = true
             return
         }
-        guard !reports.take(key, value) else { return }
+        guard !reports.enqueue(key, value) else { return }
         if key == SharedStore.statusPrefix + host,
             (try? HostStatus(canonical: value))?.begun == placer.hostStatus.begun
         {
@@ -130,7 +130,7 @@ extension Placing {
             duplicates.announceRestoration(to: &store)
             seals.nextCheckAt = now
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
-            seals.sealing.hear(record: value, under: key, at: WallTime.current())
+            seals.sealing.receive(record: value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
         } else if key == HostRestoration.storeKey(of: host) {
             duplicates.receive(restoration: value, store: &store)
@@ -146,8 +146,8 @@ extension Placing {
             if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) {
                 seals.nextCheckAt = now
             }
-            placer.take(status, at: now)
-            runs.ledger.hear(status)
+            placer.update(status, at: now)
+            runs.ledger.mergeRecords(status)
             if status.host == host {
                 // Publish the status again, because the stored one is from an earlier runner or from another machine with this name.
                 store?.shown = nil
@@ -155,7 +155,7 @@ extension Placing {
                 store?.statuses[status.host] = status
             }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
-            guard let bytes = opened(order: value, under: key) else { return }
+            guard let bytes = decrypt(order: value, under: key) else { return }
             do throws(RunnerFailure) { try receive(order: bytes, under: key, at: now) } catch {
                 log("\(key) ignored: \(error); this deployment change is not applied on this host")
             }
@@ -164,7 +164,9 @@ extension Placing {
 
     private func receive(beat value: [UInt8], at now: MonotonicTime) {
         guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
-        if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.take(key, record) { return }
+        if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.enqueue(key, record) {
+            return
+        }
         if fields[0] == SharedStore.laterRunTag { return receive(laterRun: fields) }
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
             return leases.receive(fields)
@@ -172,18 +174,20 @@ extension Placing {
         if let run = fields[4]?.asUnsigned, let later = placer.laterRun(of: host, than: run) {
             store?.publish(CBOR.array([SharedStore.laterRunTag, .text(host), .unsigned(later)]).encoded())
         }
-        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, duplicates.receive(mark) {
-            placer.broadcast(at: now)
+        if let mark = fields[5].flatMap({ try? RunnerRunIdentity($0) }), host == self.host,
+            duplicates.receive(mark)
+        {
+            placer.scheduleBroadcast(at: now)
         }
         if duplicates.isClone { isOutdated = true }
-        if placer.hear(
+        if placer.handleHeartbeat(
             host, beat: beat, of: fields[4]?.asUnsigned, HeartbeatUsages.decode(fields[2]),
             requests: fields[6].flatMap(HeartbeatRequests.init), at: now)
         {
             isOutdated = true
             seals.nextCheckAt = now
         }
-        if reports.hear(fields[3], of: host) { isOutdated = true }
+        if reports.recordReport(fields[3], of: host) { isOutdated = true }
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
@@ -192,22 +196,22 @@ extension Placing {
     private func receive(laterRun fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
-        placer.begin(after: later)
+        placer.advanceStartTime(after: later)
         isOutdated = true
     }
 
     /// When the next heartbeat is due, or nil while the store is unreachable.
-    var beatsAt: MonotonicTime? { store?.isReached == true ? placer.beatsAt : nil }
+    var nextHeartbeatTime: MonotonicTime? { store?.isConnected == true ? placer.nextHeartbeatTime : nil }
 
     /// Sends this host's heartbeat, if it is due.
     func sendHeartbeat(at now: MonotonicTime) {
-        guard store?.isReached == true else { return }
-        placer.stayAwake(at: now)
+        guard store?.isConnected == true else { return }
+        placer.detectSuspension(at: now)
         if store?.sentReport != reports.own {
             store?.sentReport = reports.own
-            placer.broadcast(at: now)
+            placer.scheduleBroadcast(at: now)
         }
-        guard let beat = placer.beat(at: now) else { return }
+        guard let beat = placer.makeHeartbeatIfDue(at: now) else { return }
         let parts: [CBOR] = [
             .text(host), .unsigned(beat.number), HeartbeatUsages.encode(placer.usages),
             reports.own?.item ?? .null,
@@ -229,7 +233,7 @@ extension Placing {
         let hasOrder: Bool = store?.updates.contains { $0.key.hasPrefix(PlacementOrder.keyPrefix) } == true
         guard nextPublishAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
-        store?.nextPublishAt = now + placer.statusPause
+        store?.nextPublishAt = now + placer.minimumStatusInterval
         // The status precedes the order, so that other hosts know which host already runs it or has a
         // reservation.
         let (key, status) = (SharedStore.statusPrefix + host, sealedStatus)

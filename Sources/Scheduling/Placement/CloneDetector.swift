@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   Each heartbeat carries a `RunMark`. A runner that receives its own host's name with the mark of a later run answers in its
+//   Each heartbeat carries a `RunnerRunIdentity`. A runner that receives its own host's name with the mark of a later run answers in its
 //   next heartbeats with a MAC of that run's random number. Only a machine with the host's key can compute the MAC, and it is
 //   valid for no other run. So another host, although it can write any heartbeat, can't make this one withdraw.
 
@@ -11,7 +11,7 @@ import Identity
 import Primitives
 
 /// Identifies one run of a host's runner, distinguishing it from all other runs with the same host name.
-package struct RunMark: Hashable, Sendable {
+package struct RunnerRunIdentity: Hashable, Sendable {
     package var number: UInt64
     /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
@@ -37,16 +37,16 @@ package struct RunMark: Hashable, Sendable {
     }
 }
 
-package struct CloneWatch: Sendable {
+package struct CloneDetector: Sendable {
     /// The mark of this run, which is sent in this host's heartbeats.
-    package private(set) var own: RunMark
+    package private(set) var own: RunnerRunIdentity
     /// Whether this machine is a clone, because an earlier run of the same host has proved that it is still alive.
     package private(set) var isClone = false
     private let key: [UInt8]
     private var lastHeard: UInt64?
 
     /// - Parameter secret: a secret that only this host knows, from which the MAC key is derived.
-    package init(_ own: RunMark, secret: [UInt8]) {
+    package init(_ own: RunnerRunIdentity, secret: [UInt8]) {
         self.own = own
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
     }
@@ -54,17 +54,17 @@ package struct CloneWatch: Sendable {
     /// Processes the run mark of a heartbeat that carries this host's name.
     ///
     /// - Returns: whether it belongs to a newly seen other run, which should be sent a heartbeat immediately.
-    package mutating func hear(_ other: RunMark) -> Bool {
+    package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
         // Ignore this run's own mark, and marks with a different restoration, because the restoration decides between a restored
         // host and its original.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
-        if other.code == code(for: own) { isClone = true }
-        if (own.start, own.number) < (other.start, other.number) { own.code = code(for: other) }
+        if other.code == authenticationCode(for: own) { isClone = true }
+        if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }
         defer { lastHeard = other.number }
         return lastHeard != other.number
     }
 
-    private func code(for run: RunMark) -> [UInt8] {
+    private func authenticationCode(for run: RunnerRunIdentity) -> [UInt8] {
         HMACSHA256.authenticationCode(of: CBOR.unsigned(run.number).encoded(), key: key)
     }
 }

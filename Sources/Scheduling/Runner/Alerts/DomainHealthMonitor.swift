@@ -7,7 +7,7 @@ import Placement
 import Primitives
 import Workloads
 
-struct DomainWatch {
+struct DomainHealthMonitor {
     /// For each host that is presumed dead: since when, and the ID of its run at that time.
     private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
     /// When a status with a new run ID first arrived from a host that is presumed dead.
@@ -22,13 +22,13 @@ struct DomainWatch {
     /// The last revision of each host's record, and when that revision arrived if the host is presumed dead.
     private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
     /// The problems inferred from the statuses of hosts that run an earlier release, and when each was last seen.
-    private var inferred: [Trouble: MonotonicTime] = [:]
+    private var inferred: [AlertCondition: MonotonicTime] = [:]
     /// Whether the alert ledger is up to date with the records of all live managers.
     private(set) var isSettled = false
 
     /// Notes that the runner is active, and delays alerting if it was suspended. Called at each evaluation, and at each heartbeat
     /// in between.
-    mutating func stayAwake(at now: MonotonicTime) {
+    mutating func noteActivity(at now: MonotonicTime) {
         if let lookedAt, now - lookedAt > Limits.hostSilenceTimeout {
             resumesAt = now + Limits.hostSilenceTimeout
         }
@@ -36,10 +36,11 @@ struct DomainWatch {
     }
 
     /// Returns the current view of the domain, or nil while this host isn't in sync with the shared store.
-    mutating func look(
-        _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
+    mutating func currentView(
+        _ placing: PlacementContext, _ managers: DomainManagerKeys, open incidents: [Incident],
+        at now: MonotonicTime
     ) -> AlertLedger.View? {
-        stayAwake(at: now)
+        noteActivity(at: now)
         guard placing.isSynced(at: now) else {
             awakeSince = nil
             silentSince = [:]
@@ -53,7 +54,7 @@ struct DomainWatch {
         var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
         // The placer and the statuses are large, and each use in the loop or the sort would copy them.
         let placer: HostPlacer = placing.placer
-        let others: [HostStatus] = placer.others
+        let others: [HostStatus] = placer.otherHostStatuses
         for (_, index) in zip(others.map(\.host), others.indices).sorted(by: <) {
             let hostStatus: HostStatus = others[index]
             let host = hostStatus.host
@@ -67,12 +68,12 @@ struct DomainWatch {
             view.silent[host] = hostStatus.begun
             let silence: (time: MonotonicTime, run: UInt64) = silentSince[host] ?? (now, hostStatus.begun)
             silent[host] = silence
-            let loss = DomainWatch.loss(of: hostStatus, placing)
+            let loss = DomainHealthMonitor.hostLostTrouble(of: hostStatus, placing)
             // The status of a host that has booted may come some seconds before its heartbeats.
             let isBooting: Bool = silence.run != hostStatus.begun
             if isBooting { bootedAt[host] = bootedAt[host] ?? now }
             if now - (isBooting ? bootedAt[host] ?? now : silence.time)
-                >= DomainWatch.timeout(with: hostStatus, isHeard: isHeard && !isBooting)
+                >= DomainHealthMonitor.timeout(with: hostStatus, isHeard: isHeard && !isBooting)
             {
                 view.troubles.append(loss)
             } else {
@@ -82,7 +83,8 @@ struct DomainWatch {
         silentSince = silent
         bootedAt = bootedAt.filter { silent[$0.key] != nil }
         view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
-        view.unknown.formUnion(incidents.map(\.trouble).filter { isUnknown($0, view, placing) }.map(\.key))
+        view.unknown.formUnion(
+            incidents.map(\.trouble).filter { isOutcomeUnknown($0, view, placing) }.map(\.key))
         let isAwaiting = awaitsHeartbeat(view, managers, at: now)
         isSettled =
             hasAllRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
@@ -97,21 +99,25 @@ struct DomainWatch {
             ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
     }
 
-    private static func loss(of hostStatus: HostStatus, _ placing: Placing) -> Trouble {
+    private static func hostLostTrouble(of hostStatus: HostStatus, _ placing: PlacementContext)
+        -> AlertCondition
+    {
         // Include the services whose home is that host, because a host that shuts down gives up its assignments but remains their home.
-        let homed: [WorkloadName] = placing.works.values.filter { $0.isWanted && $0.home == hostStatus.host }
-            .map(\.workload)
+        let homed: [WorkloadName] = placing.works.values.filter {
+            $0.shouldRun && $0.homeHost == hostStatus.host
+        }
+        .map(\.workload)
         let names = Set(hostStatus.assignments.keys.map(\.workload) + homed).filter { !$0.isMeshOwn }.sorted()
             .map(\.description)
         let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
-        return Trouble(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
+        return AlertCondition(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
     }
 
     /// Infers the problems of a host that runs an earlier release, which reports none itself. The host's status names a workload
     /// in a crash loop, but only between two runs.
-    private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [Trouble] {
+    private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [AlertCondition] {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
-            inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
+            inferred[AlertCondition(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
         }
         inferred = inferred.filter { now - $0.value < Limits.calmDuration * 5 }
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
@@ -135,8 +141,11 @@ struct DomainWatch {
     /// Returns whether a problem can't be considered resolved yet. The problems of a silent host stay open. A problem of a domain
     /// service is resolved only once an instance is serving, because the service may be moving to another host, or all hosts may
     /// have given up on it.
-    private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
-        guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.specs[name] != nil else {
+    private func isOutcomeUnknown(
+        _ trouble: AlertCondition, _ view: AlertLedger.View, _ placing: PlacementContext
+    ) -> Bool {
+        guard trouble.kind.concernsService, let name = trouble.workload, placing.placer.specs[name] != nil
+        else {
             return trouble.kind != .hostLost && view.silent[trouble.host] != nil
         }
         let isProved = placing.placer.allHosts.contains { hostStatus in
@@ -146,11 +155,12 @@ struct DomainWatch {
                         && !$0.value.isOnTrial
                 }
         }
-        return placing.works[name]?.isWanted == true && !isProved
+        return placing.works[name]?.shouldRun == true && !isProved
     }
 
     private mutating func hasAllRecords(
-        _ view: AlertLedger.View, _ placing: Placing, _ managers: DomainManagerKeys, at now: MonotonicTime
+        _ view: AlertLedger.View, _ placing: PlacementContext, _ managers: DomainManagerKeys,
+        at now: MonotonicTime
     ) -> Bool {
         var behind: [String: MonotonicTime] = [:]
         for (host, report) in placing.reports.heard where host != view.host && view.living[host] != nil {

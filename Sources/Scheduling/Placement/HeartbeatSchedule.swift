@@ -49,7 +49,7 @@ package struct Heartbeat: Sendable {
     package let requests: HeartbeatRequests
 }
 
-struct HostWatch: Sendable {
+struct HeartbeatSchedule: Sendable {
     var number: UInt64
     /// When the next heartbeat is due, or nil before the first one.
     var dueAt: MonotonicTime?
@@ -69,44 +69,47 @@ struct HostWatch: Sendable {
 
 extension HostPlacer {
     /// The time at which `beat` must be called next.
-    package var beatsAt: MonotonicTime {
-        let overdueAt: MonotonicTime? = knowledge.reportable.filter { !watch.reported.contains($0) }
+    package var nextHeartbeatTime: MonotonicTime {
+        let overdueAt: MonotonicTime? = knowledge.reportableHosts.filter { !watch.reported.contains($0) }
             .compactMap(knowledge.overdueTime).min()
         return min(
             watch.dueAt ?? watch.sentAt,
-            overdueAt.map { max($0, earliestBeat) } ?? watch.dueAt ?? watch.sentAt)
+            overdueAt.map { max($0, earliestHeartbeatTime) } ?? watch.dueAt ?? watch.sentAt)
     }
 
-    private var earliestBeat: MonotonicTime { watch.sentAt + Limits.heartbeatSlack * knowledge.slowdown }
+    private var earliestHeartbeatTime: MonotonicTime {
+        watch.sentAt + Limits.heartbeatSlack * knowledge.slowdown
+    }
 
     /// Sends the next heartbeats to all hosts, because their content has changed.
-    package mutating func broadcast(at now: MonotonicTime) {
+    package mutating func scheduleBroadcast(at now: MonotonicTime) {
         watch.broadcastsLeft = 2
         advanceHeartbeat(at: now)
     }
 
     private mutating func advanceHeartbeat(at now: MonotonicTime) {
-        watch.dueAt = watch.dueAt.map { min($0, max(now, earliestBeat)) }
+        watch.dueAt = watch.dueAt.map { min($0, max(now, earliestHeartbeatTime)) }
     }
 
     /// Returns this host's next heartbeat, or nil if none is due.
-    package mutating func beat(at now: MonotonicTime) -> Heartbeat? {
-        guard beatsAt <= now else { return nil }
+    package mutating func makeHeartbeatIfDue(at now: MonotonicTime) -> Heartbeat? {
+        guard nextHeartbeatTime <= now else { return nil }
         updateSlowdown(at: now)
         watch.number += 1
         (watch.sentAt, watch.dueAt) = (now, now + Limits.heartbeatInterval)
         watch.unreturned = watch.unreturned ?? (watch.number, now)
         let owed: [String] = Array(watch.owed.keys)
         watch.owed = watch.owed.mapValues { $0 - 1 }.filter { $0.value > 0 }
-        guard let asked = knowledge.ask(from: hostStatus.host, turn: watch.number, at: now) else {
+        guard let asked = knowledge.selectHostsToProbe(from: hostStatus.host, turn: watch.number, at: now)
+        else {
             watch.broadcastsLeft = 0
             return Heartbeat(
                 number: watch.number, recipients: nil,
                 requests: HeartbeatRequests(slowdown: knowledge.slowdown))
         }
-        let overdue = Set(knowledge.reportable.filter { knowledge.isOverdue($0, at: now) })
+        let overdue = Set(knowledge.reportableHosts.filter { knowledge.isOverdue($0, at: now) })
         if !overdue.isSubset(of: watch.reported) { watch.broadcastsLeft = max(watch.broadcastsLeft, 1) }
-        watch.reported = overdue.union(watch.reported.filter(knowledge.reportable.contains))
+        watch.reported = overdue.union(watch.reported.filter(knowledge.reportableHosts.contains))
         let isMost: Bool = asked.count > max(Limits.askedHostsMaximum, knowledge.hosts.count / 2)
         let requests = HeartbeatRequests(
             asked: isMost ? nil : asked.sorted(), missed: overdue.sorted(), slowdown: knowledge.slowdown)
@@ -116,20 +119,22 @@ extension HostPlacer {
             return Heartbeat(number: watch.number, recipients: nil, requests: requests)
         }
         // Include this host's own name among the recipients, so that a clone of this host receives the heartbeat.
-        let recipients: Set<String> = asked.union(owed + deciders + [hostStatus.host]).union(
+        let recipients: Set<String> = asked.union(owed + autoscalingCoordinators + [hostStatus.host]).union(
             knowledge.earlier)
         return Heartbeat(number: watch.number, recipients: recipients.sorted(), requests: requests)
     }
 
     /// The hosts that decide the instance counts of this host's autoscaled workloads, and so need their resource usage.
-    private var deciders: [String] {
+    private var autoscalingCoordinators: [String] {
         Set(usages.keys.map { Slot($0.workload) }).compactMap { slot in
             knowledge.living.min { HostRanking.rank($0, for: slot) < HostRanking.rank($1, for: slot) }
         }
     }
 
     /// Handles the requests in another host's heartbeat.
-    mutating func follow(_ requests: HeartbeatRequests, of host: String, at now: MonotonicTime) {
+    mutating func handleHeartbeatRequests(
+        _ requests: HeartbeatRequests, of host: String, at now: MonotonicTime
+    ) {
         let own: String = hostStatus.host
         watch.reported.remove(host)
         knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
@@ -151,7 +156,7 @@ extension HostPlacer {
     }
 
     /// Sends an almost due heartbeat early, so that hosts align their heartbeats and each wakes once for all of them.
-    mutating func align(at now: MonotonicTime) {
+    mutating func alignHeartbeat(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }
 
@@ -170,14 +175,14 @@ extension HostPlacer {
         watch.wasLate = false
         watch.punctualBeats = isLate ? 0 : watch.punctualBeats + 1
         if isLate {
-            knowledge.slow(to: min(knowledge.slowdown + 1, Limits.slowdownMaximum))
+            knowledge.setTimeoutFactor(to: min(knowledge.slowdown + 1, Limits.slowdownMaximum))
         } else if watch.punctualBeats > Limits.punctualBeatsMinimum {
-            knowledge.slow(to: max(knowledge.slowdown - 1, 1))
+            knowledge.setTimeoutFactor(to: max(knowledge.slowdown - 1, 1))
         }
     }
 
     /// The minimum interval between statuses. Each is broadcast, so a large or slow domain batches changes.
-    package var statusPause: MonotonicTime.Duration {
+    package var minimumStatusInterval: MonotonicTime.Duration {
         guard isLargeDomain else { return .seconds(0) }
         return min(
             Limits.statusPausePerHost * UInt64(knowledge.hosts.count) * knowledge.slowdown,

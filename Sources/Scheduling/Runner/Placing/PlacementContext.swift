@@ -17,21 +17,21 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-final class Placing {
+final class PlacementContext {
     let scope: OrderScope
     let host: String
     let paths: MeshPaths
     /// The patterns of the workload names for which this host's issuer may issue certificates.
     var names: [IdentityPattern]
     var placer: HostPlacer
-    var facts = HostPlacer.Facts()
+    var facts = HostPlacer.LocalHostState()
 
     /// The current orders by key.
-    var orders: OrderDisputes.Held = [:]
+    var orders: OrderConflictResolver.CurrentOrders = [:]
     /// The order that applied before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer uses.
-    var works: [WorkloadName: PlacedList.Work] = [:] { didSet { leases.isOutdated = true } }
+    var works: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:] { didSet { leases.isOutdated = true } }
     /// The rollback orders of new versions that haven't passed their trial yet.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
@@ -39,12 +39,12 @@ final class Placing {
     var runs: DomainRuns
     let updates: ImageUpdates
     let probe = ResourceProbe()
-    let frozenReaders = FrozenReaders()
+    let frozenReaders = FrozenVolumeReaders()
     let duplicates: DuplicateHostWatch
-    private let devices = DescribedDevices()
+    private let devices = CDIDeviceCache()
     var trust: TrustOnDisk
-    var disputes = OrderDisputes()
-    lazy var seals = SealWatch()
+    var disputes = OrderConflictResolver()
+    lazy var seals = SealingState()
     var nextRevalidationAt = MonotonicTime(nanoseconds: 0)
     /// Workloads whose orders have changed since the last reconcile pass.
     var changed: Set<WorkloadName> = []
@@ -56,30 +56,33 @@ final class Placing {
 
     /// Whether the host reports itself as drained, regardless of its configured duty.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// When this host stops claiming the instances that it ran before a reboot. See `StrandedChanges.claimMarked`.
+    /// When this host stops claiming the instances that it ran before a reboot. See `StrandedChanges.claimReturningWorkloads`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input has changed since the last decision.
     var isOutdated = true
-    private var decidedOn: [Slot: HostPlacer.Launch] = [:]
+    private var decidedOn: [Slot: HostPlacer.LocalInstance] = [:]
     /// When the next decision is due, regardless of the placer's own timers.
     private var decidesAt: MonotonicTime?
     /// When `decide` must next be called, in addition to the placer's own timers.
     private var wakesAt: MonotonicTime?
-    var next: MonotonicTime? { store?.isReached == false ? wakesAt : .earlier(wakesAt, placer.next) }
+    var nextDeadline: MonotonicTime? {
+        store?.isConnected == false ? wakesAt : .earlier(wakesAt, placer.nextDeadline)
+    }
     /// When `decide` last ran with changed inputs.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
 
     /// Creates the placer for this host's local orders. The host may not have an issuer certificate yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
-        self.init(.host, Placing.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
+        self.init(
+            .host, PlacementContext.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
     }
 
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {
-        guard let issuer = Placing.issuer(paths) else {
+        guard let issuer = PlacementContext.issuer(paths) else {
             throw RunnerFailure(
-                "cannot read the host name from \(paths.withDomain.issuerCertificateFile)",
+                "cannot read the host name from \(paths.withCurrentDomain.issuerCertificateFile)",
                 fix: "run mesh hosts")
         }
         self.init(.domain, issuer.host, issuer.names, paths, log)
@@ -100,7 +103,7 @@ final class Placing {
         trust = TrustOnDisk(paths)
         updates = ImageUpdates(paths, scope)
         duplicates = DuplicateHostWatch(
-            host: host, paths: paths, clones: scope == .domain ? CloneWatch(paths, start: begun) : nil)
+            host: host, paths: paths, clones: scope == .domain ? CloneDetector(paths, start: begun) : nil)
         if scope == .domain {
             store = SharedStore()
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
@@ -122,7 +125,7 @@ final class Placing {
 
     static func issuerCertificate(_ paths: MeshPaths) -> Certificate? {
         FileBytes.read(
-            paths.withDomain.issuerCertificateFile, limit: Limits.certificateBytesMaximum + 1,
+            paths.withCurrentDomain.issuerCertificateFile, limit: Limits.certificateBytesMaximum + 1,
             followsLink: false
         )
         .flatMap { try? Certificate(canonical: $0) }
@@ -138,26 +141,29 @@ final class Placing {
     var zone: Zone? { Zone(labels: facts.labels) }
 
     /// Returns the reason, other than capacity, why this host can't run the spec.
-    func obstacle(to spec: WorkloadSpec) -> String? { EligibilityCheck(self, devices).obstacle(to: spec) }
+    func ineligibilityReason(to spec: WorkloadSpec) -> String? {
+        EligibilityCheck(self, devices).ineligibilityReason(to: spec)
+    }
 
     // MARK: Decisions
 
     /// Runs the placer, and returns the instances to start and stop. The placer is skipped if nothing has changed, so heartbeats
     /// alone cost almost nothing.
     func decide(
-        _ launches: InstanceSupervisor.Launches, _ supervisor: InstanceSupervisor, _ uses: VolumeUses,
+        _ launches: InstanceSupervisor.LaunchStates, _ supervisor: InstanceSupervisor,
+        _ uses: VolumeUsageTimes,
         at now: MonotonicTime
-    ) -> [HostPlacer.Order] {
+    ) -> [HostPlacer.RunnerInstruction] {
         files.retry(at: now)
         wakesAt = files.next
         guard store == nil || store?.syncedAt != nil else { return [] }
-        placer.stayAwake(at: now)
+        placer.detectSuspension(at: now)
         sendHeartbeat(at: now)
         probe.measure(self, at: now)
         revalidateOrders(at: now)
         refreshSeals(at: now)
-        var orders: [HostPlacer.Order] = []
-        let due = MonotonicTime?.earlier(placer.next, decidesAt)
+        var orders: [HostPlacer.RunnerInstruction] = []
+        let due = MonotonicTime?.earlier(placer.nextDeadline, decidesAt)
         let isChanged: Bool = isOutdated || launches.all != decidedOn
         if isChanged { changedAt = now }
         if isChanged || due.map({ $0 <= now }) == true {
@@ -166,7 +172,7 @@ final class Placing {
             facts.details.generation = HostStatus.Details.currentGeneration
             orders = placer.decide(
                 launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
-            decidesAt = store?.decidesAt(after: now)
+            decidesAt = store?.nextDecisionTime(after: now)
             // Decide again soon, in case the runner can't carry out these actions.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
@@ -185,7 +191,7 @@ final class Placing {
     }
 
     /// Records which dependencies the other placer's workloads satisfy.
-    func meetNeeds(by other: Placing) {
+    func updateMetDependencies(by other: PlacementContext) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isMet($0) })
         if met != facts.metNeeds {
             facts.metNeeds = met
@@ -195,11 +201,11 @@ final class Placing {
 
     // MARK: Responses to the mesh command
 
-    func placed(at now: MonotonicTime) -> PlacedList {
-        var list = PlacedList()
+    func placedWorkloads(at now: MonotonicTime) -> PlacedWorkloadList {
+        var list = PlacedWorkloadList()
         (list.host, list.isHeard) = (host, isSynced(at: now))
         list.works = works.values.sorted { $0.workload < $1.workload }
-        let known = Set(placer.others.map(\.host))
+        let known = Set(placer.otherHostStatuses.map(\.host))
         list.formerHosts = (store?.statuses.values.filter { !known.contains($0.host) } ?? [])
             .sorted { $0.host < $1.host }.map { $0.encoded() }
         return list
@@ -209,7 +215,7 @@ final class Placing {
         guard isSynced(at: now), !awaitsKeys(at: now) else { return [] }
         return placer.allHosts.map {
             PlacedHost(
-                hostStatus: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now),
+                hostStatus: addingImpliedRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now),
                 silence: placer.silence(of: $0.host, at: now).map { $0.milliseconds / 1_000 })
         }
     }

@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class CarriedVolumes {
+final class EmbeddedVolumeFiles {
     private let paths: MeshPaths
     private let log: (String) -> Void
     /// The volumes that were written from orders, as `NAMESPACE/NAME`.
@@ -20,7 +20,9 @@ final class CarriedVolumes {
         self.log = log
     }
 
-    func writeFiles(of spec: WorkloadSpec, _ own: Placing, _ placing: Placing?) throws(RunnerFailure) {
+    func writeFiles(of spec: WorkloadSpec, _ own: PlacementContext, _ placing: PlacementContext?)
+        throws(RunnerFailure)
+    {
         let spared = spec.frozenVolumes.filter { volume in
             var status = stat()
             return lstat("\(paths.volumesDirectory)/\(volume)", &status) == 0
@@ -30,7 +32,7 @@ final class CarriedVolumes {
                 }
         }
         for file in spec.files where !spared.contains(spec.qualifiedName(ofVolume: file.volume)) {
-            try put(file, of: spec.workload)
+            try writeFile(file, of: spec.workload)
         }
         volumes.formUnion(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
     }
@@ -53,7 +55,8 @@ final class CarriedVolumes {
 
     /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
     /// files again.
-    func removeUnused(_ supervisor: InstanceSupervisor, _ own: Placing, _ placing: Placing?) {
+    func removeUnused(_ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?)
+    {
         // Wait while an instance is stopping, because its program may still read its old files.
         guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
             return
@@ -75,7 +78,7 @@ final class CarriedVolumes {
 
     /// Writes a file embedded in a deployment order to its volume, with the content, mode and (as root) owner that it had on the
     /// applying host.
-    private func put(_ file: EmbeddedFile, of workload: WorkloadName) throws(RunnerFailure) {
+    private func writeFile(_ file: EmbeddedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = paths.volumeDirectory(file.name, of: workload.namespace)
         let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
         if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
@@ -91,7 +94,7 @@ final class CarriedVolumes {
             return
         }
         var directory = paths.volumeDirectory("", of: workload.namespace)
-        try makeOwnDirectory(directory)
+        try makePrivateDirectory(directory)
         // Use mode 0755, so that any user of an image may enter the volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
             directory += part + "/"
@@ -102,7 +105,7 @@ final class CarriedVolumes {
                     "\(directory) is not a directory", fix: "remove it with mesh volume remove")
             }
         }
-        try checked(
+        try withRunnerFailure(
             FileBytes.replace(path, with: file.content) { draft in
                 if isRoot { fchown(draft, file.user, file.group) }
                 return fchmod(draft, mode) == 0

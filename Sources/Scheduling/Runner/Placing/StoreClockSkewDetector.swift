@@ -14,7 +14,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct StoreClock {
+struct StoreClockSkewDetector {
     /// How far `latest` may be ahead of the clock. Replicas tolerate five minutes; the difference allows for the age of `latest`
     /// and for this host's clock being ahead.
     private static let leadSeconds: Int64 = 180
@@ -31,13 +31,13 @@ struct StoreClock {
         latest = FileBytes.text(path).flatMap { Int64($0) } ?? 0
     }
 
-    func isAhead(of now: WallTime) -> Bool { latest - now.seconds > StoreClock.leadSeconds }
+    func isAhead(of now: WallTime) -> Bool { latest - now.seconds > StoreClockSkewDetector.leadSeconds }
 
     mutating func noteWrite(at now: WallTime) {
-        guard now.seconds - latest >= StoreClock.noteIntervalSeconds else { return }
+        guard now.seconds - latest >= StoreClockSkewDetector.noteIntervalSeconds else { return }
         latest = now.seconds
         _ = FileBytes.replaceOrOverwrite(path, with: Array(String(latest).utf8))
     }
 
-    mutating func forget() { (latest, startsEmpty) = (0, false) }
+    mutating func reset() { (latest, startsEmpty) = (0, false) }
 }
