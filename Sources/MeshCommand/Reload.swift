@@ -44,7 +44,7 @@ struct Reload: Command {
         // Compile all configurations before sending any, so that an invalid file can't leave only some instances reloaded.
         let configurations: [WorkloadConfiguration] = try instances.map { try configuration(for: $0) }
         let bodies: [[UInt8]] = configurations.map { $0.encoded() }
-        let results = AdminClient.ask(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
+        let results = AdminClient.send(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
@@ -68,7 +68,7 @@ struct Reload: Command {
         var answer: CommandOutput = outcomes.answer
         let warnings: Set<String> = Set(
             configurations.flatMap(\.egressWarnings).map { "mesh: warning: \($0.error)" })
-        answer.warning += warnings.sorted().map { Table.visible($0) + "\n" }.joined()
+        answer.warning += warnings.sorted().map { Table.sanitized($0) + "\n" }.joined()
         return answer
     }
 
@@ -96,7 +96,7 @@ struct Reload: Command {
             throw CommandError(
                 "\(instance.workload) is managed by mesh apply",
                 fix:
-                    "use mesh apply \(WorkloadSpec.kept(name, in: options.directories.paths)?.source ?? "FILE")"
+                    "use mesh apply \(WorkloadSpec.stored(name, in: options.directories.paths)?.source ?? "FILE")"
             )
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
@@ -121,7 +121,7 @@ struct Reload: Command {
 
     private static func path(of instance: Instance) throws(CommandError) -> String {
         let answer: AdminAnswer
-        switch AdminClient.ask(instance.socket, .get("/config")) {
+        switch AdminClient.send(instance.socket, .get("/config")) {
         case .success(let success): answer = success
         case .failure(let failure):
             throw CommandError(

@@ -18,7 +18,7 @@ struct Shutdown: Command {
 
     func answer() throws -> CommandOutput {
         let instances = try Instance.named(workload, in: options.directories.paths)
-        let results = AdminClient.ask(instances.map { ($0.socket, .post("/shutdown")) })
+        let results = AdminClient.send(instances.map { ($0.socket, .post("/shutdown")) })
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {

@@ -31,12 +31,13 @@ struct Status: Command {
         let paths: MeshPaths = options.directories.paths
         let guests: [GuestInstance] =
             hosts.value.isWholeDomain ? workload.map { GuestInstance.named($0, in: paths) } ?? [] : []
-        let guestText: String = guests.table + guests.note("for its calls and peers, run mesh status")
+        let guestText: String =
+            guests.table + guests.runsInGuestMessage("for its calls and peers, run mesh status")
         var answer: CommandOutput
         if let found = try elsewhere(paths, guests) {
             answer = found
         } else if !guests.isEmpty,
-            try !Instance.all(in: paths).contains(where: { $0.isCalled(workload ?? "") })
+            try !Instance.all(in: paths).contains(where: { $0.matchesName(workload ?? "") })
         {
             return CommandOutput(text: options.json ? Self.json(.list([]), guests) : guestText)
         } else {
@@ -47,7 +48,7 @@ struct Status: Command {
     }
 
     private static func json(_ instances: JSON, _ guests: [GuestInstance]) -> String {
-        "\(JSON.object([.init(key: "instances", value: instances)] + guests.members))\n"
+        "\(JSON.object([.init(key: "instances", value: instances)] + guests.jsonMembers))\n"
     }
 
     private func here(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput {
@@ -87,8 +88,8 @@ struct Status: Command {
             throw CommandError("no such instance on \(hosts.host ?? "")", fix: "see mesh ps")
         }
         let list = JSON.list(
-            reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
-        let texts = reports.map { Table.visibleLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
+            reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
+        let texts = reports.map { Table.sanitizedLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
         return view.completing(
             CommandOutput(
                 text: options.json ? Self.json(list, guests) : texts.joined(separator: "\n"),

@@ -60,7 +60,7 @@ struct Whois: Command {
         func add(_ instance: Instance, _ identity: String, _ how: String) {
             found.append(
                 (
-                    Table.visible(
+                    Table.sanitized(
                         "\(subject) is \(identity) \(how) \(instance.workload) (\(instance.label))"),
                     .object([
                         "address": .text(subject), "identity": .text(identity),
@@ -120,7 +120,7 @@ struct Whois: Command {
     private func flows(_ instances: [Instance]) -> [Finding] {
         Flow.live(of: instances).filter { $0.flow.id.hasPrefix(subject.lowercased()) }.map { instance, flow in
             (
-                Table.visible(
+                Table.sanitized(
                     "flow \(flow.id.prefix(16)) is \(flow.end("src")) -> \(flow.end("dst")), \(flow.verdict), "
                         + "\(flow.json["direction"].text ?? "?") of \(instance.workload) (\(instance.label))"),
                 flow.json.adding(["workload": .text(instance.workload), "instance": .text(instance.id)])
@@ -141,7 +141,7 @@ struct Whois: Command {
                 + "\(flow.verdict), \(flow.event) at \(flow.json["time"].text ?? "-"), recorded by "
                 + "\(file.workload)"
             last[file.instance + flow.id] = (
-                Table.visible(told),
+                Table.sanitized(told),
                 flow.json.adding(["workload": .text(file.workload), "instance": .text(file.instance)])
             )
         }

@@ -53,7 +53,7 @@ struct AlertsShow: Command {
         if let problem { return CommandOutput(text: "").failing(by: problem) }
         var lines = troubles.isEmpty ? ["No problems found."] : troubles.map(\.line)
         lines += Set(troubles.map(\.kind.runbook)).sorted().map { "Runbook: \($0)" }
-        if StoredAlerts.isWithoutRight(hosts) {
+        if StoredAlerts.lacksManagerRights(hosts) {
             lines.append("Alert receivers are visible only on managers (mesh hosts).")
         } else {
             lines.append(
@@ -65,7 +65,7 @@ struct AlertsShow: Command {
             "\($0.label): \($1) \($1 == 1 ? "message waits" : "messages wait")"
         }
         lines += findings.map { "\($0.text); \($0.fix)" }
-        return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode)
+        return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined(), exitCode: exitCode)
     }
 }
 
@@ -103,7 +103,7 @@ struct AlertsTest: Command {
         return CommandOutput(
             text: options.json
                 ? "\(JSON.object(["receivers": .list(list)]))\n"
-                : outcomes.map { Table.visible("\($0): \($1 ?? "sent")") + "\n" }.joined(),
+                : outcomes.map { Table.sanitized("\($0): \($1 ?? "sent")") + "\n" }.joined(),
             exitCode: outcomes.allSatisfy { $0.failure == nil } ? 0 : 1)
     }
 }

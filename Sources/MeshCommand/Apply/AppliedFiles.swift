@@ -59,7 +59,7 @@ struct AppliedFiles {
             let typed: String = TypedPath.whole(path)
             let real = try AppliedFiles.realPath(FileStatus(typed) == nil ? path : typed)
             guard FileStatus(real)?.isDirectory == true else {
-                let bytes = try ConfigurationCompiler.content(real, atMost: Limits.composeFileBytesMaximum)
+                let bytes = try ConfigurationCompiler.readFile(real, atMost: Limits.composeFileBytesMaximum)
                 if !composed.isEmpty, ComposeDirectory.isEmpty(bytes) { continue }
                 if ComposeDirectory.isOne(bytes, path: real)
                     || !composed.isEmpty && ComposeDirectory.isOverride(bytes)
@@ -181,7 +181,7 @@ struct AppliedFiles {
     private mutating func add(
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
-        var bytes = try ConfigurationCompiler.content(path)
+        var bytes = try ConfigurationCompiler.readFile(path)
         // Decrypt only files that contain the key `mesh`, which SOPS leaves readable. Other encrypted files in a directory aren't
         // needed.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
@@ -226,7 +226,7 @@ struct AppliedFiles {
     /// Returns whether the file is a mesh workload config: its first key is `mesh`, and it isn't another kind of config, such as
     /// a node's.
     private static func isOurs(_ bytes: [UInt8]) -> Bool {
-        guard let text = try? SavedText.utf8(bytes) else { return false }
+        guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         let first = String(decoding: text, as: UTF8.self).lines.first {
             $0.contains { !$0.isWhitespace } && !$0.hasPrefix("#") && !$0.hasPrefix("---")
         }

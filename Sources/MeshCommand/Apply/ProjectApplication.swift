@@ -92,7 +92,7 @@ final class ProjectApplication: ProjectSource {
             throw CommandError("\(failure.what); \(outcome)", fix: failure.fix, exitCode: failure.exitCode)
         }
         guard answer.exitCode == 0 else {
-            answer.warning += (move?.goBack(names)).map { Table.visible("mesh: \($0)") + "\n" } ?? ""
+            answer.warning += (move?.goBack(names)).map { Table.sanitized("mesh: \($0)") + "\n" } ?? ""
             return answer
         }
         try move?.succeed()
@@ -174,7 +174,7 @@ final class ProjectApplication: ProjectSource {
         applied = project.files
         try applied.assignRoles(paths)
         applied.noteIgnoredSettings(
-            isInDomain: request.invitations != 0 || DomainHosts.couldTakePart(paths), paths)
+            isInDomain: request.invitations != 0 || DomainHosts.canJoinDeployments(paths), paths)
         readingNotes = try AppliedNeeds(applied.workloads, in: paths).notes
         let departed: [WorkloadName] =
             applied.compose?.departed(
@@ -230,7 +230,9 @@ final class ProjectApplication: ProjectSource {
 
     // MARK: Command output
 
-    private static func text(_ lines: [String]) -> String { lines.map { Table.visible($0) + "\n" }.joined() }
+    private static func text(_ lines: [String]) -> String {
+        lines.map { Table.sanitized($0) + "\n" }.joined()
+    }
 
     private func answer(_ outcomes: ManagedOutcomes, of plan: ChangePlan?) throws -> CommandOutput {
         let names: [WorkloadName] = workloads.map(\.spec.workload)
@@ -254,7 +256,7 @@ final class ProjectApplication: ProjectSource {
         answer.warning = (invitation?.warning ?? "") + ProjectApplication.text(lines) + answer.warning
         guard !isPreview else { return answer }
         if invitation == nil, applied.alerts != nil || plan?.needsStartAtBoot == true,
-            let advice = StartAtBoot().advice
+            let advice = RunnerBootUnit().advice
         {
             answer.warning += "note: \(advice)\n"
         }
@@ -277,11 +279,11 @@ final class ProjectApplication: ProjectSource {
     private func addForecast(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
-        guard !names.isEmpty, let summary = try? ForecastReport(paths).summary(of: names) else { return }
+        guard !names.isEmpty, let summary = try? HostLossReport(paths).summary(of: names) else { return }
         if isShown {
-            answer.text += Table.visible(summary.text) + "\n"
+            answer.text += Table.sanitized(summary.text) + "\n"
         } else if !summary.isWell {
-            answer.warning += Table.visible("note: \(summary.text)") + "\n"
+            answer.warning += Table.sanitized("note: \(summary.text)") + "\n"
         }
     }
 }

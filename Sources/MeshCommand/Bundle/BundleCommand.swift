@@ -45,7 +45,7 @@ struct BundleCommand: Command {
             return CommandOutput(text: "\(json)\n")
         }
         return CommandOutput(
-            text: "\(path): \(content.files.count + 1) files, \(Amount.bytes(bytes.count)), "
+            text: "\(path): \(content.files.count + 1) files, \(HumanReadable.bytes(bytes.count)), "
                 + "\(content.redacted) values redacted. Review it before you share it.\n")
     }
 

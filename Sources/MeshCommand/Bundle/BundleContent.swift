@@ -49,7 +49,7 @@ struct BundleContent {
     private mutating func add(_ instance: Instance) {
         let directory = "instances/" + instance.shortID + "/"
         let paths = ["config", "status", "flows", "metrics"]
-        let answers = AdminClient.ask(paths.map { (instance.socket, .get("/" + $0)) })
+        let answers = AdminClient.send(paths.map { (instance.socket, .get("/" + $0)) })
         for (name, answer) in zip(paths, answers) {
             switch answer {
             case .success(let answer):

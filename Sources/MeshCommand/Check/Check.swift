@@ -48,9 +48,9 @@ struct Check: Command {
         findings += PolicyChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
         findings += DomainChecks.findings(paths)
-        var forecast: [ForecastReport.Row] = []
+        var forecast: [HostLossReport.Row] = []
         do {
-            var report = try ForecastReport(paths)
+            var report = try HostLossReport(paths)
             let (found, unchecked) = OwnFiles.all(paths)
             findings += unchecked.map {
                 .note("own files", OwnFiles.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")
@@ -66,7 +66,7 @@ struct Check: Command {
         return output(findings + forecast.map(\.finding), forecast: forecast)
     }
 
-    private func output(_ findings: [Finding], forecast: [ForecastReport.Row]) -> CommandOutput {
+    private func output(_ findings: [Finding], forecast: [HostLossReport.Row]) -> CommandOutput {
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
             let facts = JSON.object([

@@ -24,7 +24,7 @@ enum ClockChecks {
     ///   other nodes.
     static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [Finding] {
         if let certifiedAt, now < certifiedAt {
-            let duration = Amount.duration(seconds: Int(certifiedAt.seconds - now.seconds))
+            let duration = HumanReadable.duration(seconds: Int(certifiedAt.seconds - now.seconds))
             return [
                 .bad(
                     "clocks",
@@ -34,7 +34,7 @@ enum ClockChecks {
         }
         return hosts.filter { $0.clockAhead != 0 }.map { host in
             let text =
-                "the clock of \(host.name) is \(Amount.duration(seconds: Int(clamping: host.clockAhead.magnitude))) "
+                "the clock of \(host.name) is \(HumanReadable.duration(seconds: Int(clamping: host.clockAhead.magnitude))) "
                 + "\(host.clockAhead < 0 ? "behind" : "ahead of") this host's"
             return host.clockAhead.magnitude * 1_000 > Limits.peerClockSkew.milliseconds
                 ? .bad("clocks", text + ", so the hosts may refuse each other's certificates", fix: fix)

@@ -72,9 +72,10 @@ enum DirectoryChecks {
             clamping: UInt64(file.f_bavail).multipliedReportingOverflow(by: UInt64(file.f_frsize))
                 .partialValue)
         guard free >= 64 << 20 else {
-            return .bad("disk", "\(Amount.bytes(free)) are free for \(path)", fix: "free at least 64 MB")
+            return .bad(
+                "disk", "\(HumanReadable.bytes(free)) are free for \(path)", fix: "free at least 64 MB")
         }
-        return .ok("disk", "\(Amount.bytes(free)) are free for \(path)")
+        return .ok("disk", "\(HumanReadable.bytes(free)) are free for \(path)")
     }
 
     private static func node(_ paths: MeshPaths) -> Finding {
@@ -99,7 +100,7 @@ enum DirectoryChecks {
         }
         do throws(ConfigurationFailure) {
             let configuration = try NodeConfigurationCompiler.compile(
-                try ConfigurationCompiler.content(file), file: file)
+                try ConfigurationCompiler.readFile(file), file: file)
             let listen = configuration.listen
             let seeds = configuration.otherSeeds
             return .ok(
@@ -143,7 +144,7 @@ enum DirectoryChecks {
                             + "renewed",
                         fix: files.hasRootKey
                             ? "run mesh identity renew for any workload, and check the node's log"
-                            : (try? DomainManagers(paths))?.wayOut
+                            : (try? DomainManagers(paths))?.takeoverAdvice
                                 ?? "run mesh trust request, sign and install")
                 }
             }

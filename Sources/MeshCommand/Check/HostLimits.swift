@@ -25,7 +25,7 @@ struct HostLimits {
 
     /// Runs `mesh-launch --limits` and parses its output. Returns nil if the program is missing or fails.
     static func survey() -> HostLimits? {
-        guard let launcher = ProgramSearch.own("mesh-launch"),
+        guard let launcher = ProgramSearch.findMeshProgram("mesh-launch"),
             let run = try? ToolRun.run([launcher, "--limits"]), run.status == 0
         else { return nil }
         return HostLimits(parsing: String(decoding: run.output, as: UTF8.self))

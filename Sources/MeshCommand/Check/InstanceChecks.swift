@@ -50,7 +50,7 @@ enum InstanceChecks {
             let reason = certificate["renewal_problem"].text.map { ": \($0)" } ?? ""
             return .bad(
                 subject,
-                "its certificate expires in \(Amount.duration(seconds: left)) and should have been "
+                "its certificate expires in \(HumanReadable.duration(seconds: left)) and should have been "
                     + "renewed\(reason)",
                 fix: "check the issuer (mesh node status, and the node's log)")
         }

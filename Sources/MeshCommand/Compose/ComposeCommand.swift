@@ -132,7 +132,7 @@ struct ComposeTranslation {
         if request.has(.diff), [.run, .exec, .cp].contains(verb) {
             _ = try ServiceRequest(request).outline.selected(request.services)
             return Notices.send(
-                Table.visible("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
+                Table.sanitized("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
         }
         switch verb {
         case .up, .create, .scale, .pull, .build, .run: try request.perform()
@@ -162,7 +162,7 @@ struct ComposeTranslation {
         let names: [String] = try selection.outline.selected(selection.request.services).map(\.name)
         let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
         Notices.send(
-            Table.visible(
+            Table.sanitized(
                 "Remove the \(which) of \(names.isEmpty ? selection.outline.name : names.joined(separator: ", "))? [yN] "
             ))
         let isConfirmed: Bool = ["y", "yes"].contains(readLine()?.lowercased())

@@ -23,7 +23,7 @@ struct ComposeConfig {
                 "\(error.file ?? compose.source):\(error.line): \(error.error.what)", fix: error.error.fix)
         }
         let warning: String = compose.plan.project.missing.map {
-            Table.visible("\($0.file ?? ""):\($0.line): note: \($0.error)") + "\n"
+            Table.sanitized("\($0.file ?? ""):\($0.line): note: \($0.error)") + "\n"
         }.joined()
         if let names = names(in: model) {
             return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)

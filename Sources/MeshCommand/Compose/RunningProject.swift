@@ -55,7 +55,7 @@ struct RunningProject {
     init(_ given: ProjectOutline, _ directories: MeshDirectories) throws {
         self.directories = directories
         runner = try RunnerClient.connectIfWorkloadsExist(directories)
-        try runner.flatMap { try DomainHosts($0) }?.waitUntilHeard()
+        try runner.flatMap { try DomainHosts($0) }?.waitUntilSynced()
         specs = StoredOrders.specs(in: directories.paths)
         outline = given
         outline.addExisting(specs)

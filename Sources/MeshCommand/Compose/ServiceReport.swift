@@ -157,7 +157,7 @@ struct ServiceReport {
     private func volumes(of services: [ProjectOutline.Service]) throws -> String {
         let format = try RecordFormat(request.value(.format), fields: ["Driver", "Name", "Scope"])
         let others: [String] =
-            try project.runner.flatMap { try DomainHosts($0) }?.all().flatMap(\.hostStatus.volumes) ?? []
+            try project.runner.flatMap { try DomainHosts($0) }?.allHosts().flatMap(\.hostStatus.volumes) ?? []
         let existing = Set(ManagedVolume.all(in: request.paths).map(\.title) + others)
         let used: [String] = services.flatMap {
             outline.source == nil

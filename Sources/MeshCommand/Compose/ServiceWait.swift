@@ -57,7 +57,7 @@ struct ServiceWait {
             remaining -= 1
             return cause != nil || remaining == 0
         }
-        if let cause { Notices.send(Table.visible("\(cause.name) exited with code \(cause.code)") + "\n") }
+        if let cause { Notices.send(Table.sanitized("\(cause.name) exited with code \(cause.code)") + "\n") }
         Notices.send(try control(.stop, request.services))
         guard let decisive,
             let container = try project.containers(of: project.outline.selected([decisive])).first

@@ -26,7 +26,7 @@ struct ConfigCheck: Command {
         do throws(ConfigurationFailure) {
             let (what, notes) = try check()
             guard !json else { return CommandOutput(text: "\(report([], notes))\n") }
-            let lines = notes.map { Table.visible("\(source.file):\($0.line): note: \($0.error)") + "\n" }
+            let lines = notes.map { Table.sanitized("\(source.file):\($0.line): note: \($0.error)") + "\n" }
             return CommandOutput(text: lines.joined() + "\(source.file): \(what)\n")
         } catch {
             guard json else { throw error }
@@ -37,7 +37,7 @@ struct ConfigCheck: Command {
     /// Returns a line that names the file's kind and says that it is valid, and any notes.
     private func check() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
         let file = source.file
-        let bytes = try ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum)
+        let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.policyBytesMaximum)
         switch ConfigurationKind(bytes) {
         case .workload:
             let compiled = try ConfigurationCompiler.compile(

@@ -17,7 +17,7 @@ struct ConfigCompile: ParsableCommand {
     func run() throws {
         let compiled = try ConfigurationSource.compile(source.file, source.domain.trustDomain)
         for note in compiled.notes {
-            StandardError.write(Table.visible("\(source.file):\(note.line): note: \(note.error)") + "\n")
+            StandardError.write(Table.sanitized("\(source.file):\(note.line): note: \(note.error)") + "\n")
         }
         try StandardOutput.write(compiled.configuration.encoded())
     }

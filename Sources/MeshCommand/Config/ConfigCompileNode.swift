@@ -18,7 +18,7 @@ struct ConfigCompileNode: ParsableCommand {
     var file: String
 
     func run() throws {
-        let bytes = try ConfigurationCompiler.content(file)
+        let bytes = try ConfigurationCompiler.readFile(file)
         try StandardOutput.write(try NodeConfigurationCompiler.compile(bytes, file: file).encoded())
     }
 }

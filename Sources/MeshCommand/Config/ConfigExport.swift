@@ -21,7 +21,7 @@ struct ConfigExport: Command {
     func answer() throws -> CommandOutput {
         // Wait for the latest deployment orders, which a manager that has just started may not have received yet.
         if let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) {
-            try DomainHosts(runner)?.waitUntilHeard()
+            try DomainHosts(runner)?.waitUntilSynced()
         }
         let export = try ProjectExport(of: project, options.directories.paths)
         try export.write(to: directory)
@@ -38,6 +38,6 @@ struct ConfigExport: Command {
                 "\(project): \(export.fileCount) \(export.fileCount == 1 ? "file is" : "files are") in \(directory)"
             ] + export.notes.map { "note: \($0)" }
             + commands.map { "Next: \($0)" }
-        return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
+        return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined())
     }
 }

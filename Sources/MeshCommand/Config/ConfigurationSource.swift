@@ -12,7 +12,7 @@ struct DomainOption: ParsableArguments {
         help: "Trust domain for fully qualified names (default: this host's).")
     var given: String?
 
-    var trustDomain: String? { given ?? TrustFiles.ownDomain(.current()) }
+    var trustDomain: String? { given ?? TrustFiles.trustDomainName(.current()) }
 }
 
 /// The command-line arguments that specify a config file.
@@ -32,6 +32,6 @@ struct ConfigurationSource: ParsableArguments {
         _ file: String, _ trustDomain: String?
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
         try ConfigurationCompiler.compile(
-            try ConfigurationCompiler.content(file), file: file, trustDomain: trustDomain)
+            try ConfigurationCompiler.readFile(file), file: file, trustDomain: trustDomain)
     }
 }

@@ -94,7 +94,7 @@ struct Eject: Command {
         let lines =
             ejection.steps.map { "\($0.name): \($0.outcome.text)" } + notes.map { "note: \($0)" }
             + [dryRun ? "Nothing was changed." : "Next: \(next(file))"]
-        return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
+        return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined())
     }
 
     /// Returns the `docker compose up` command line that starts the same project in docker.

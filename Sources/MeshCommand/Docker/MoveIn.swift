@@ -296,8 +296,8 @@ struct MoveIn {
 
     /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
     private func awaitStatus(with volumes: Set<String>) throws {
-        guard DomainHosts.couldTakePart(paths) else { return }
-        try VolumeRecovery.awaitStatus(of: volumes.sorted(), try DomainHosts.needed(directories))
+        guard DomainHosts.canJoinDeployments(paths) else { return }
+        try VolumeRecovery.awaitStatus(of: volumes.sorted(), try DomainHosts.connectOrStart(directories))
     }
 
     // MARK: Rollback

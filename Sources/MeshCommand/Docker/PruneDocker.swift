@@ -110,10 +110,11 @@ struct PruneDocker: Command {
             return CommandOutput(text: "docker has no containers or volumes of this project\n")
         }
         let lines: [String] = removed.map { "docker's \($0): \(dryRun ? "would be removed" : "removed")" }
-        var answer = CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode)
+        var answer = CommandOutput(
+            text: lines.map { Table.sanitized($0) + "\n" }.joined(), exitCode: exitCode)
         guard !kept.isEmpty else { return answer }
         answer.warning =
-            kept.map { Table.visible("mesh: docker's \($0.subject) was kept, because \($0.reason)") + "\n" }
+            kept.map { Table.sanitized("mesh: docker's \($0.subject) was kept, because \($0.reason)") + "\n" }
             .joined()
             + "mesh: to delete these anyway, use \(RealDocker.bypass) docker rm NAME, and "
             + "\(RealDocker.bypass) docker volume rm NAME\n"

@@ -16,7 +16,8 @@ enum OlderImages {
                 continue
             }
             Notices.send(
-                Table.visible("note: mesh keeps its own image \(tag); to remove it: mesh image remove \(tag)")
+                Table.sanitized(
+                    "note: mesh keeps its own image \(tag); to remove it: mesh image remove \(tag)")
                     + "\n")
         }
         guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
@@ -44,7 +45,7 @@ enum OlderImages {
                     : theirs.content != own.content && theirs.verdict(against: own) == .keep
             else { continue }
             Notices.send(
-                Table.visible("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
+                Table.sanitized("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
                     + "\n")
             let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"
             try KeyFiles.makeDirectory(paths.incomingImagesDirectory)

@@ -43,7 +43,7 @@ struct DrillCut: Command {
         var drill = DrillReport(workload: workload)
         // Drill the instances in sequence: sidecars of one host would skew each other's measurements.
         for instance in try Instance.named(workload, in: options.directories.paths) {
-            let answers = AdminClient.ask(
+            let answers = AdminClient.send(
                 [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)
             switch answers[0] {
             case .success(let answer) where answer.isOK: drill.add(answer.json ?? .null)
@@ -95,7 +95,7 @@ struct DrillReport {
     var isClean: Bool { bytesAfterCut == 0 }
 
     private static func milliseconds(_ nanoseconds: UInt64) -> String {
-        Amount.milliseconds(microseconds: Int(nanoseconds / 1000))
+        HumanReadable.milliseconds(microseconds: Int(nanoseconds / 1000))
     }
 
     func text(_ figures: DrillStatistics) -> String {
@@ -103,7 +103,7 @@ struct DrillReport {
             isClean
             ? "no bytes moved at either end after a cut"
             : "\(bytesAfterCut) BYTES MOVED after a cut"
-        return Table.visible(
+        return Table.sanitized(
             "\(workload): \(figures.samples) cuts, p50 \(DrillReport.milliseconds(figures.p50)) ms, "
                 + "p99 \(DrillReport.milliseconds(figures.p99)) ms, "
                 + "max \(DrillReport.milliseconds(figures.maximum)) ms; \(verdict); "

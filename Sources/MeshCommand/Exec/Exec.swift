@@ -71,7 +71,7 @@ struct Exec: ParsableCommand {
     /// Returns an offer of standard input for the program to read on demand, or nil if none is needed. Input from another host
     /// needs none, because the agent passes it with `-i`.
     func inputOffer() -> InputOffer? {
-        interactive || tty || detach || getenv(OrderedRun.orderVariable) != nil ? nil : InputOffer()
+        interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : InputOffer()
     }
 
     func validate() throws {
@@ -96,7 +96,7 @@ struct Exec: ParsableCommand {
         do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
             throw CommandError(
                 failure.what, fix: failure.fix,
-                exitCode: failure.exitCode == 1 ? OrderedRun.ownFailure : failure.exitCode)
+                exitCode: failure.exitCode == 1 ? ExecSession.ownFailure : failure.exitCode)
         }
     }
 
@@ -136,10 +136,10 @@ struct Exec: ParsableCommand {
             noteOtherProject(of: target.workload)
             try RemoteProgram.run(.exec, order, isInteractive: interactive, offer: offer, at: target, paths)
         }
-        let socket = try OrdersSocket(of: name, in: paths)
+        let socket = try LauncherCommandSocket(of: name, in: paths)
         noteOtherProject(of: socket.workload)
-        var program = try OrderedRun(order, isInteractive: interactive, offer: offer, at: socket)
-        OrderedRun.end(try program.run())
+        var program = try ExecSession(order, isInteractive: interactive, offer: offer, at: socket)
+        ExecSession.exitLikeProgram(try program.run())
     }
 
     private func noteReplicas(of name: String) {
@@ -161,7 +161,7 @@ struct Exec: ParsableCommand {
 
     /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.
     private static func passedOrder() -> ProgramExecRequest? {
-        guard let file = getenv(OrderedRun.orderVariable).flatMap({ Int32(String(cString: $0)) }),
+        guard let file = getenv(ExecSession.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
         else { return nil }
         defer { close(file) }

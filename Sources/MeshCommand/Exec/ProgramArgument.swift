@@ -11,7 +11,7 @@ enum ProgramArgument {
     static func find(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
             !Instance.directories(in: paths).contains(where: {
-                Instance(directory: $0, status: .failure(.gone), paths: paths).isCalled(text)
+                Instance(directory: $0, status: .failure(.gone), paths: paths).matchesName(text)
             })
         else { return nil }
         let name = MeshNames.replacingUnderscores(text)

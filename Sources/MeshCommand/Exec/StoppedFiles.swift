@@ -32,7 +32,9 @@ struct StoppedFiles {
         guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
             StoredOrders.order(PlacementOrder.key(of: slot.workload), .domain, in: paths)?.spec != nil
         else { return nil }
-        let (here, hosts): (String, [DomainHosts.Host]) = (try domain.placed().host, try domain.all())
+        let (here, hosts): (String, [DomainHosts.Host]) = (
+            try domain.placedWorkloads().host, try domain.allHosts()
+        )
         let rows: [PsRow] = try PsReport.rows(runner).filter { $0.kept.slot == slot && !$0.isPlaceless }
         let last: String? = rows.min { $0.kept.duration < $1.kept.duration }.map { $0.host ?? here }
         guard

@@ -50,8 +50,8 @@ struct Explain: Command {
 
     func answer() throws -> CommandOutput {
         let all = try Instance.all(in: options.directories.paths)
-        let callers = all.filter { $0.isCalled(from) }
-        let policy = try HeldPolicy.compiled(options.directories.paths)
+        let callers = all.filter { $0.matchesName(from) }
+        let policy = try StoredPolicies.compiled(options.directories.paths)
         var others = OtherEnds(hosts, options.directories.paths, policy)
         var own = Explain.ends(callers, policy)
         if callers.isEmpty { own.known = try others.callers(from) }

@@ -181,7 +181,7 @@ struct Explanation {
 
     private var guestNotes: [String] {
         Set(guests.map(\.workload)).sorted().compactMap { name in
-            guests.filter { $0.workload == name }.redirection(for: "for its rules, run mesh explain")
+            guests.filter { $0.workload == name }.runsInGuestError(for: "for its rules, run mesh explain")
         }.map { "\($0.what); \($0.fix)" }
     }
 
@@ -268,7 +268,7 @@ struct Explanation {
             lines.append(
                 "  (an address is also allowed while a name listed in egress resolves to it)")
         }
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     private func part(of side: String) -> String {

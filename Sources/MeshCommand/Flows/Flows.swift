@@ -48,11 +48,11 @@ struct Flows: Command {
         while true {
             var records = view.includesOwn ? own.records() : []
             if let calls {
-                calls.resume { _ in query }
-                for (host, event) in calls.events(of: calls.open, milliseconds: 200) {
+                calls.retryFailedCalls { _ in query }
+                for (host, event) in calls.events(of: calls.hostsWithOpenCalls, milliseconds: 200) {
                     if case .failed(let failure) = event { view.fail(host, failure) }
                     if case .bytes(let bytes) = event {
-                        records += JSON(parsing: bytes)?.list.map { $0.from(host) } ?? []
+                        records += JSON(parsing: bytes)?.list.map { $0.taggedWithHost(host) } ?? []
                     }
                 }
             }
@@ -78,10 +78,10 @@ struct Flows: Command {
             HostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
         )
-        let flows = reports.flatMap { host, report in report["flows"].list.map { $0.from(host) } }
+        let flows = reports.flatMap { host, report in report["flows"].list.map { $0.taggedWithHost(host) } }
         let silent = reports.flatMap { host, report in
             report["silent"].list.compactMap(\.text).map { name in
-                Table.visible(
+                Table.sanitized(
                     "mesh: \(name)\(host.map { " on \($0)" } ?? "") is not responding; see mesh status")
                     + "\n"
             }

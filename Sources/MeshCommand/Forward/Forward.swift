@@ -59,24 +59,24 @@ struct Forward: ParsableCommand {
         let launch = try ForwardLaunch(as: own, calling: opened.map(\.forwarded), in: paths)
         var standing: ForwardStatus
         do throws(CommandError) {
-            try launch.awaitRelay()
+            try launch.waitUntilReady()
             standing = try ForwardStatus(own, launcher: launch.process, in: paths)
             try standing.check(wanted)
-            for port in opened { try launch.give(port) }
+            for port in opened { try launch.sendListener(port) }
         } catch {
-            launch.end()
+            launch.stop()
             throw error
         }
-        let signals = TakenSignals.descriptor([SIGINT, SIGTERM, SIGHUP])
+        let signals = InterceptedSignals.descriptor([SIGINT, SIGTERM, SIGHUP])
         do {
             try StandardOutput.write(
                 Array(opened.indices.map { line(opened[$0], at: $0, own) }.joined().utf8))
         } catch {
-            launch.end()
+            launch.stop()
             throw error
         }
         let signal = Forward.wait(launch, &standing, wanted, signals)
-        launch.end()
+        launch.stop()
         Forward.die(by: signal)
     }
 

@@ -38,7 +38,7 @@ struct ForwardStatus {
 
     /// Returns an error that explains why one of the ports can't be reached now, or nil if all can.
     func reason(_ ports: [ForwardedPort]) -> CommandError? {
-        let answers = AdminClient.ask(
+        let answers = AdminClient.send(
             ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },
             timeout: ForwardStatus.timeout)
         for (port, answer) in zip(ports, answers) {
@@ -99,7 +99,7 @@ struct ForwardStatus {
         for file in StoredRecords.all(in: paths) where file.instance == instance.id {
             for flow in file.tail(bytes: 1 << 18) { list.add(flow, from: file) }
         }
-        let status = AdminClient.ask(instance.socket, .get("/status"))
+        let status = AdminClient.send(instance.socket, .get("/status"))
         if let report = (try? status.get())?.json {
             list.count(Instance(directory: instance.directory, status: .success(report)))
         }

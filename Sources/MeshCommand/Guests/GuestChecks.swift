@@ -18,7 +18,7 @@ enum GuestChecks {
 
     private static func certificate(_ issuer: Certificate, _ paths: MeshPaths) -> Finding {
         let name: String = "\(issuer.hostName ?? "") in \(issuer.trustDomain)"
-        guard HeldPolicy.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
+        guard StoredPolicies.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
             return .bad(
                 "guest", "\(name) is revoked, or its token was cancelled",
                 fix: "put a new token into its file")
@@ -38,7 +38,7 @@ enum GuestChecks {
     }
 
     private static func connection(_ paths: MeshPaths) -> Finding {
-        let status: NodeStatus? = try? NodeQuery.ask(.status, paths) {
+        let status: NodeStatus? = try? NodeQuery.request(.status, paths) {
             if case .status(let status) = $0 { status } else { nil }
         }
         guard let status else {

@@ -26,7 +26,7 @@ struct GuestInvitation {
             addsOtherHosts ? GuestToken.addresses(own: own, others: others, isManager: isManager) : own
         let token = GuestToken(
             secret, bundle: bundle, addresses: Array(addresses.prefix(Limits.guestAddressesMaximum)))
-        try node.expect(.inviteGuests(secret, addresses: token.addresses))
+        try node.registerInvitation(.inviteGuests(secret, addresses: token.addresses))
         try awaitSharing(of: token.id)
         var answer: CommandOutput = answer(token, domain: bundle.trustDomain)
         let unaware: [KnownHost] = others.filter { isManager($0) && !($0.isHere && $0.sharesGuestTokens) }

@@ -32,11 +32,11 @@ struct GuestJoin {
         // Take a lock, because several launchers may share the state directory and must end up with the same key.
         let lockFile: String = paths.state + "/join.lock"
         let lock: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.failure(lockFile) }
+        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.writeError(lockFile) }
         defer { close(lock) }
 
         let current: TrustFiles? = try TrustFiles(paths)
-        let revoked: Set<[UInt8]> = HeldPolicy.revokedKeyIDs(paths)
+        let revoked: Set<[UInt8]> = StoredPolicies.revokedKeyIDs(paths)
         if let current {
             guard let issuer = current.issuer, issuer.isGuest else {
                 throw CommandError(
@@ -76,7 +76,7 @@ struct GuestJoin {
         -> Certificate
     {
         let secret: SecretBytes =
-            if current == nil { try KeyFiles.random() } else { try KeyFiles.key(paths.issuerKeyFile) }
+            if current == nil { try KeyFiles.randomKey() } else { try KeyFiles.readKey(paths.issuerKeyFile) }
         let call = GuestCall(
             token: token, key: SigningKeyPair(seed: secret), name: current?.issuer?.hostName ?? name,
             workloads: workloads, bundle: current?.bundle, revoked: revoked)
@@ -122,7 +122,7 @@ struct GuestJoin {
 
     /// Makes a running node and its sidecars use the new certificate now. Otherwise they do so at their next renewal.
     private func notifyProcesses() {
-        for message in [ClientMessage.status, .reload] { _ = try? NodeQuery.ask(message, paths) { $0 } }
-        _ = AdminClient.ask(((try? Instance.all(in: paths)) ?? []).map { ($0.socket, .post("/renew")) })
+        for message in [ClientMessage.status, .reload] { _ = try? NodeQuery.request(message, paths) { $0 } }
+        _ = AdminClient.send(((try? Instance.all(in: paths)) ?? []).map { ($0.socket, .post("/renew")) })
     }
 }

@@ -39,7 +39,7 @@ struct GuestRemoval {
 
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
         (host, self.keeps, self.paths, roots) = (removal.host.name, keeps, paths, removal.managerRoots)
-        let (revoked, now): (Set<[UInt8]>, WallTime) = (HeldPolicy.revokedKeyIDs(paths), KeyFiles.now())
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (StoredPolicies.revokedKeyIDs(paths), KeyFiles.now())
         tokens = try GuestTokenStore.tokens(paths).filter {
             [.active, .expired].contains($0.state(in: removal.roster, isRevoked: revoked.contains, at: now))
                 && $0.mayHaveGuests(at: now)

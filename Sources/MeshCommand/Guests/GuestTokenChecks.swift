@@ -28,7 +28,7 @@ struct GuestTokenChecks {
             return GuestTokenChecks(
                 bundle: files.bundle, hosts: hosts.sorted { $0.name < $1.name }, tokens: tokens,
                 guests: guests,
-                revoked: HeldPolicy.revokedKeyIDs(paths), now: KeyFiles.now()
+                revoked: StoredPolicies.revokedKeyIDs(paths), now: KeyFiles.now()
             ).findings
         } catch { return [.bad("guests", error.what, fix: error.fix)] }
     }

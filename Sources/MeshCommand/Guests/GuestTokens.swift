@@ -30,7 +30,7 @@ struct GuestTokens {
                     fix: "restore it from a backup, or remove it and create new guest tokens")
             }
         }
-        let (revoked, now): (Set<[UInt8]>, WallTime) = (HeldPolicy.revokedKeyIDs(paths), KeyFiles.now())
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (StoredPolicies.revokedKeyIDs(paths), KeyFiles.now())
         register.cancel(where: revoked.contains)
         rows = try GuestTokenStore.tokens(paths).map {
             Row(
@@ -88,7 +88,7 @@ struct GuestTokens {
         // Roll out the policy first, because it takes effect even if this host's disk is full.
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
-            try IssuerLink.ask(.cancelGuests(tokenID: id), paths)
+            try IssuerLink.send(.cancelGuests(tokenID: id), paths)
         }
         guard draft.document.mode == .enforce else {
             throw CommandError(

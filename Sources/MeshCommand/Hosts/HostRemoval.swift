@@ -67,9 +67,9 @@ struct HostRemoval {
             if needsConfirmation, try !mustTakeOver() { return }
             hasTakenOver = true
         }
-        if hasTakenOver || !hasKey { try IssuerLink.ask(.takeOver, paths) }
-        try IssuerLink.ask(.remove(host: host.name), paths)
-        try DomainManagers.spread(paths)
+        if hasTakenOver || !hasKey { try IssuerLink.send(.takeOver, paths) }
+        try IssuerLink.send(.remove(host: host.name), paths)
+        try DomainManagers.announceTrustBundle(paths)
         managers = try DomainManagers(paths) ?? managers
     }
 
@@ -78,7 +78,7 @@ struct HostRemoval {
 
     /// The managers that a takeover has to wait for, with the remaining time. The removed host is excluded if this host can revoke it.
     private var waits: [(host: KnownHost, left: MonotonicTime.Duration)] {
-        managers.waits(besides: hasKey ? [host.issuerKeyID] : [])
+        managers.takeoverDelays(besides: hasKey ? [host.issuerKeyID] : [])
     }
 
     /// Whether this host takes over without having been a standby. Guests then can't follow, because no signature links this
@@ -151,7 +151,8 @@ struct HostRemoval {
 
     private var stayingKeys: Set<[UInt8]> {
         let own = [
-            (try? OperatorKey.own(paths))?.certificate, (try? PolicyKey.installed(paths))?.certificate,
+            (try? OperatorKey.loadOrCreate(paths))?.certificate,
+            (try? PolicyKey.installed(paths))?.certificate,
         ]
         return Set(staying.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
     }
@@ -165,7 +166,9 @@ struct HostRemoval {
         let stayingKeys = stayingKeys
         // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
         // policy key.
-        let signers = try HeldPolicy.all(paths).map(\.certificate).filter { roots.contains($0.issuerKeyID) }
+        let signers = try StoredPolicies.all(paths).map(\.certificate).filter {
+            roots.contains($0.issuerKeyID)
+        }
         var keys = [host.issuerKeyID]
         for key in host.keyIDs + signers.map(\.signingKey.keyID)
         where !stayingKeys.contains(key) && !keys.contains(key) {
@@ -181,7 +184,7 @@ struct HostRemoval {
         let roster = managers.roster
         // Also sign again the deployment orders under previously removed roots where possible, because those roots are eventually
         // forgotten.
-        let ownRoot = try OperatorKey.own(paths)?.certificate.issuerKeyID
+        let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isActive($0) && !roots.contains($0) } ?? false
         return try SignatureRenewal.signAgain(paths) { certificate in
             certificate.revocableKeyIDs.contains(where: revoked.contains)
@@ -212,8 +215,8 @@ struct HostRemoval {
                     + "\(Limits.managerKeptMaximum) keys"
             ]
         }
-        try IssuerLink.ask(.end(roots: roots, host: host.name, keeping: kept), paths)
-        try DomainManagers.spread(paths)
+        try IssuerLink.send(.end(roots: roots, host: host.name, keeping: kept), paths)
+        try DomainManagers.announceTrustBundle(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")
         return ["its root is revoked, and the managers are \(names)", HostRemoval.startAtBoot(host.name)]

@@ -30,7 +30,7 @@ struct HostsAccept: Command {
         let code = code.lowercased()
         let paths = options.directories.paths
         _ = try RunningNode(options.directories.value)
-        try IssuerLink.ask(.confirm(code: code), paths)
+        try IssuerLink.send(.confirm(code: code), paths)
         // Reload the node, so that it offers its neighbours' manager statements again.
         _ = try RunningNode(options.directories.value)
         var found: ManagerStatement?
@@ -43,7 +43,7 @@ struct HostsAccept: Command {
                 "no takeover with the code \(code) was received from \(name)",
                 fix: "check the code, and run mesh hosts to see whether \(name) is connected")
         }
-        try DomainManagers.spread(paths)
+        try DomainManagers.announceTrustBundle(paths)
         guard !options.json else {
             return CommandOutput(
                 text: "\(JSON.object(["host": .text(found.host), "manager": .bool(true)]))\n")

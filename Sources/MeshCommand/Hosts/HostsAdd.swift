@@ -88,12 +88,12 @@ struct HostsAdd: Command {
     }
 
     private func awaitHeartbeat(of name: String) throws {
-        let hosts: DomainHosts = try DomainHosts.needed(options.directories.value)
+        let hosts: DomainHosts = try DomainHosts.connectOrStart(options.directories.value)
         let isHeard: Bool = try hosts.runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000
         ) {
             () throws(CommandError) in
-            try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
+            try hosts.allHosts().contains { $0.hostStatus.host == name && $0.isAlive }
         }
         guard !isHeard else { return }
         throw CommandError(

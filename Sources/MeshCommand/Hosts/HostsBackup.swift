@@ -49,7 +49,7 @@ struct HostsBackup: Command {
         let broken = ManagedVolume.all(in: paths).filter {
             FileStatus($0.directory) == nil && !$0.isUsersDirectory
         }.map {
-            Table.visible("mesh: the backup omits \($0.title), which is a broken link") + "\n"
+            Table.sanitized("mesh: the backup omits \($0.title), which is a broken link") + "\n"
         }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
             doubts.append("files in volumes changed during the backup")
@@ -70,13 +70,13 @@ struct HostsBackup: Command {
             "host": .text(label.host), "file": .text(file), "bytes": .number(size ?? 0),
         ])
         let text =
-            "backed up host \(label.host) to \(file), \(Amount.bytes(size)); store the file and its "
+            "backed up host \(label.host) to \(file), \(HumanReadable.bytes(size)); store the file and its "
             + "passphrase off this host"
         return CommandOutput(
-            text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
+            text: (options.json ? "\(facts)" : Table.sanitized(text)) + "\n",
             warning: broken.joined()
                 + doubts.map {
-                    Table.visible("mesh: \($0); stop the programs that write to the volumes first") + "\n"
+                    Table.sanitized("mesh: \($0); stop the programs that write to the volumes first") + "\n"
                 }.joined())
     }
 
@@ -135,7 +135,7 @@ struct HostsBackup: Command {
         }
         let isShared = paths.domain != paths.state
         guard let issuer = files.issuer, !isShared || geteuid() == 0,
-            let key = DiscoveryKey(try KeyFiles.key(paths.discoveryKeyFile).withUnsafeBytes { Array($0) })
+            let key = DiscoveryKey(try KeyFiles.readKey(paths.discoveryKeyFile).withUnsafeBytes { Array($0) })
         else {
             throw CommandError("this user can't read the keys of this host", fix: "run this command as root")
         }

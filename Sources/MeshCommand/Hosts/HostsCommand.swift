@@ -71,10 +71,10 @@ struct HostsList: Command {
                 text: clocks.isEmpty
                     ? "no hosts are known yet, including this host; run mesh invite to add a host\n" : clocks)
         }
-        let absences = HostMembership.absences(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
+        let absences = HostMembership.expiryWarnings(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
         return CommandOutput(
             text: report.table + clocks + internet + absences
-                + (report.managers?.wayOut.map { "no manager is responding: \($0)\n" } ?? ""))
+                + (report.managers?.takeoverAdvice.map { "no manager is responding: \($0)\n" } ?? ""))
     }
 }
 
@@ -96,7 +96,7 @@ struct HostsPromote: Command {
     func answer() throws -> CommandOutput {
         let name = name.lowercased()
         let paths = options.directories.paths
-        let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(paths)
+        let managers: DomainManagers? = try DomainManagers.requireManager(paths)
         // Check the host's permitted names here, because the issuer knows only the hosts that this manager has admitted.
         if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
             !names.contains(.everything)
@@ -106,11 +106,11 @@ struct HostsPromote: Command {
                     + "its join token was limited with --may-run",
                 fix: "invite it again, or invite another host: mesh invite --managers")
         }
-        try IssuerLink.ask(.promote(host: name), paths)
-        try DomainManagers.spread(paths)
+        try IssuerLink.send(.promote(host: name), paths)
+        try DomainManagers.announceTrustBundle(paths)
         let isDone =
             try DomainManagers(paths).map { managers in
-                managers.hosts.contains { $0.name == name && managers.manages($0) }
+                managers.hosts.contains { $0.name == name && managers.isManagerHost($0) }
             } ?? false
         guard !options.json else {
             let facts: JSON = .object([

@@ -69,7 +69,7 @@ struct HostsRemove: Command {
                 "--reason", reason.isEmpty ? "host \(host.name)" : reason,
             ]
         var (services, failure): ([WorkloadName], String) = ([], "")
-        if let domain = DomainHosts.running(paths), domain.key != nil {
+        if let domain = DomainHosts.connectIfRunning(paths), domain.key != nil {
             // Only record a failure here, so that the host is revoked even if its deployment order can't be written, for example
             // on a full disk.
             do {
@@ -80,7 +80,8 @@ struct HostsRemove: Command {
             } catch {
                 let advice: String = "run mesh hosts drain \(host.name) --off"
                 failure =
-                    Table.visible("mesh: cannot release its services: \(CommandError(error).what); \(advice)")
+                    Table.sanitized(
+                        "mesh: cannot release its services: \(CommandError(error).what); \(advice)")
                     + "\n"
             }
         }
@@ -94,7 +95,7 @@ struct HostsRemove: Command {
             revoking: ending, keeping: guests.keptIDs(room: removal.roomToKeep))
         signal(SIGINT, SIG_DFL)
         let notes: String = try (ended + guests.notes() + removal.takeoverNotes).map {
-            Table.visible($0) + "\n"
+            Table.sanitized($0) + "\n"
         }.joined()
         answer.warning += HostsRemove.notes(
             left, doubtful + (try SignatureRenewal.strangeKeys(paths, besides: removal.hosts)))
@@ -128,6 +129,6 @@ struct HostsRemove: Command {
             "the key \($0.hex) is still valid, because its host is unknown; if it belongs to the removed "
                 + "host, run mesh identity revoke issuer:\($0.hex)"
         }
-        return notes.map { Table.visible("mesh: \($0)") + "\n" }.joined()
+        return notes.map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
     }
 }

@@ -58,15 +58,15 @@ struct HostsRestore: Command {
         DomainPart.takeAgain(options.directories)
         let node = try RunningNode(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
-        let isLinked = try isAlone || node.isLinked(within: 10)
+        let isLinked = try isAlone || node.waitForNeighbour(within: 10)
         if !isAlone, let advice = NodeUnit(paths).enable() { notes.append(advice) }
-        if let advice = StartAtBoot().enable() { notes.append(advice) }
+        if let advice = RunnerBootUnit().enable() { notes.append(advice) }
         return report(label, notes, isLinked: isLinked)
     }
 
     private func refuse(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
         guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
-            !DomainHosts.couldTakePart(paths)
+            !DomainHosts.canJoinDeployments(paths)
         else {
             throw CommandError(
                 "mesh is in use here; nothing has changed",
@@ -81,7 +81,7 @@ struct HostsRestore: Command {
                     : "\(label.host) had no node shared by all users, but this machine does",
                 fix: "install mesh here in the same way, and restore as the same user")
         }
-        guard let place = try OriginalHost.place(of: label) else { return }
+        guard let place = try OriginalHost.respondingEndpoint(of: label) else { return }
         throw CommandError(
             "\(label.host) is still running at \(place), and two hosts must not share keys; nothing has "
                 + "changed",
@@ -117,7 +117,7 @@ struct HostsRestore: Command {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
-            guard Durable.syncFileSystem(of: draft) else { throw DiskSpace.failure(draft) }
+            guard Durable.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
         DomainChange.endNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
@@ -138,7 +138,7 @@ struct HostsRestore: Command {
     private static func noteRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {
-        let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
+        let issuer = SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile))
         let former =
             OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
         let time = max(WallTime.current(), former + .milliseconds(1))
@@ -182,7 +182,7 @@ struct HostsRestore: Command {
             "mesh: no other host has responded yet; if \(label.host) was removed since the backup, or "
             + "its certificate has expired, run mesh join --leave with a new join token\n"
         return CommandOutput(
-            text: options.json ? "\(facts)\n" : lines.map { Table.visible($0) + "\n" }.joined(),
+            text: options.json ? "\(facts)\n" : lines.map { Table.sanitized($0) + "\n" }.joined(),
             exitCode: isLinked ? 0 : 1, warning: isLinked ? "" : warning)
     }
 }

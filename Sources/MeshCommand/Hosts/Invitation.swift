@@ -27,7 +27,8 @@ struct Invitation {
         let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
-        let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.duration(ttl)
+        let life = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.duration(ttl)
         }
         do throws(JoinRefusal) { if isForGuests { try GuestRegister.validate(patterns) } } catch {
             throw CommandError(refusal: "\(error)")
@@ -38,7 +39,7 @@ struct Invitation {
                 fix: "omit --ttl, or invite containers with --guests")
         }
         // Start the runner before contacting the node, because the first runner to start moves this user's node.
-        if !patterns.isEmpty { _ = try? RunnerClient.started(directories) }
+        if !patterns.isEmpty { _ = try? RunnerClient.connectOrStart(directories) }
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)
         let named = try addresses.map { (text) throws(CommandError) in
@@ -46,7 +47,7 @@ struct Invitation {
         }
         try listening.write()
         let node = try RunningNode(directories)
-        try DomainManagers.refuseUnlessManager(paths)
+        try DomainManagers.requireManager(paths)
         if isForGuests, let dismissal = HostMembership.dismissal(paths) {
             throw CommandError(dismissal.problemDescription, fix: dismissal.fix)
         }
@@ -67,12 +68,12 @@ struct Invitation {
             let invitation = GuestInvitation(names: patterns, life: life, paths: paths, isJSON: isJSON)
             return try invitation.issue(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
         }
-        try node.expect(.invite(secret, for: life))
+        try node.registerInvitation(.invite(secret, for: life))
         let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
         if !patterns.isEmpty {
             answer.warning += OwnWork.shareAfterInvitation(directories).map {
-                Table.visible($0) + "\n"
+                Table.sanitized($0) + "\n"
             }
             .joined()
         }
@@ -86,7 +87,7 @@ struct Invitation {
     {
         var before = try TrustFiles(paths)?.bundle
         while true {
-            try IssuerLink.ask(invitation, paths)
+            try IssuerLink.send(invitation, paths)
             guard let bundle = try TrustFiles(paths)?.bundle else {
                 throw CommandError(
                     "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
@@ -144,7 +145,7 @@ struct Invitation {
         "\nIt may also operate the domain: deploy, lock and remove hosts, even if this host is lost."
 
     private static func secret() throws(CommandError) -> InvitationSecret {
-        let bytes = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
+        let bytes = try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
         return InvitationSecret(bytes)!
     }
 }

@@ -111,8 +111,8 @@ struct Invite: Command {
 
     private func takeBack() throws -> CommandOutput {
         _ = try RunningNode(options.directories.value)
-        let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(options.directories.paths)
-        try IssuerLink.ask(.endInvitations, options.directories.paths)
+        let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
+        try IssuerLink.send(.endInvitations, options.directories.paths)
         let hasGuests: Bool = (try? GuestTokens(options))?.rows.contains { $0.state == .active } == true
         let own: String? = ImageHost.ownName(options.directories.paths)
         let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
@@ -121,7 +121,7 @@ struct Invite: Command {
             ? "mesh: guest tokens stay valid; see mesh invite --list, and cancel each by its ID\n" : ""
         if !others.isEmpty {
             warning +=
-                Table.visible(
+                Table.sanitized(
                     "mesh: tokens that other managers have created stay valid; run this command there too: "
                         + others.joined(separator: ", ")) + "\n"
         }

@@ -122,9 +122,9 @@ struct Join: Command {
         try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
             try KeyFiles.create(
-                paths.requestedKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
+                paths.requestedKeyFile, try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         }
-        let secret = try KeyFiles.key(paths.requestedKeyFile)
+        let secret = try KeyFiles.readKey(paths.requestedKeyFile)
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
@@ -139,7 +139,7 @@ struct Join: Command {
         try kept.moveIn(options.directories)
         try listening.write(seeds: [call.address.description])
         let node = try RunningNode(options.directories.value)
-        let isLinked = try node.isLinked(within: 10)
+        let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
         // Wait longer if the inviter has promised the manager role, because it will then sign the keys. Another inviter may never
@@ -172,7 +172,7 @@ struct Join: Command {
                 fix: "omit --host, or join as a new host: mesh join --leave")
         }
         let listening = try ListeningPort(paths, desired: port)
-        let secret = try KeyFiles.key(paths.issuerKeyFile)
+        let secret = try KeyFiles.readKey(paths.issuerKeyFile)
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: name, issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key, former: former)
@@ -188,7 +188,7 @@ struct Join: Command {
         try listening.write(seeds: [call.address.description])
         DomainChange.endNode(paths)
         let node = try RunningNode(options.directories.value)
-        let isLinked = try node.isLinked(within: 10)
+        let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         try DomainPart.resume(options.directories)
         let outcome = JoinReport(
@@ -235,7 +235,9 @@ struct Join: Command {
     private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
-            if (try? OperatorKey.own(paths)) != nil, (try? PolicyKey.installed(paths)) != nil { return true }
+            if (try? OperatorKey.loadOrCreate(paths)) != nil, (try? PolicyKey.installed(paths)) != nil {
+                return true
+            }
             usleep(10_000)
         }
         return false
@@ -321,7 +323,7 @@ private struct JoinReport {
         }
         if let advice = unit.enable() { lines.append(advice) }
         return CommandOutput(
-            text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode, warning: warning)
+            text: lines.map { Table.sanitized($0) + "\n" }.joined(), exitCode: exitCode, warning: warning)
     }
 
     var json: CommandOutput {

@@ -123,7 +123,7 @@ struct JoinDialler {
                     attempt.state = .over(Attempt.outcome(error))
                     return nil
                 }
-                let ephemeral = X25519KeyPair(secret: try KeyFiles.random())
+                let ephemeral = X25519KeyPair(secret: try KeyFiles.randomKey())
                 attempt.session = try JoinSession(joiningBy: handshake.secret, ephemeral: ephemeral)
                 attempt.state = .talking
                 flush(attempt)

@@ -23,7 +23,7 @@ struct JoiningWork {
         self.directories = directories
         let works =
             try RunnerClient.connectIfWorkloadsExist(directories.value).map {
-                try DomainHosts(own: $0).placed().works
+                try DomainHosts(own: $0).placedWorkloads().works
             } ?? []
         managed = works.filter(\.shouldRun).map(\.workload)
     }
@@ -36,7 +36,7 @@ struct JoiningWork {
             "mesh: stopping \(list) to change identities; use mesh restart for any that stay stopped\n"
         )
         stopped = names
-        let own = DomainHosts(own: try RunnerClient.started(directories.value))
+        let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
         var executor = PlanExecutor(directories.value)
         try executor.run(.change(.stop, WorkloadSelection(names, in: .host)))
         try own.waitUntilEnded(managed)
@@ -50,7 +50,7 @@ struct JoiningWork {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
         do {
-            let own = DomainHosts(own: try RunnerClient.started(directories.value))
+            let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
             let taken = try DomainHosts.takenNames(own.runner)
             var executor = PlanExecutor(directories.value)
             var names = [WorkloadName]()
@@ -67,9 +67,9 @@ struct JoiningWork {
             // replace the domain's.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes = domain.map { OwnWork.share(with: $0, directories.value) } ?? []
-            return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()
+            return answer.text + answer.warning + notes.map { Table.sanitized($0) + "\n" }.joined()
         } catch {
-            return Table.visible("mesh: this host's workloads stay stopped: \(error)") + "\n"
+            return Table.sanitized("mesh: this host's workloads stay stopped: \(error)") + "\n"
         }
     }
 

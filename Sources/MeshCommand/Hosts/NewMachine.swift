@@ -41,7 +41,7 @@ struct NewMachine {
     func hangUp() { _ = try? ToolRun.run(host.words(options: ["-O", "exit"])) }
 
     func report(_ step: String) {
-        if !isQuiet { try? StandardOutput.write(Array((Table.visible("\(name): \(step)") + "\n").utf8)) }
+        if !isQuiet { try? StandardOutput.write(Array((Table.sanitized("\(name): \(step)") + "\n").utf8)) }
     }
 
     /// Runs a script on the machine, and returns its `NAME=VALUE` output lines. Other lines, which a login may print, are ignored.
@@ -54,7 +54,7 @@ struct NewMachine {
             host.words("\(NewMachine.prelude); \(script)", arguments), through: input)
         guard run.hasSucceeded else {
             Notices.send(
-                Table.visibleLines(run.errorOutput.filter { $0 != "\r" }.replacing("\r\n", with: "\n")))
+                Table.sanitizedLines(run.errorOutput.filter { $0 != "\r" }.replacing("\r\n", with: "\n")))
             throw failure(of: step, run.status)
         }
         let lines: [[Substring]] = String(decoding: run.output, as: UTF8.self).split(separator: "\n").map {

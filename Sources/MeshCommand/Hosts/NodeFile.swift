@@ -52,7 +52,7 @@ enum NodeFile {
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
-        guard chmod(file, 0o644) == 0, Durable.sync(file) else { throw DiskSpace.failure(file) }
+        guard chmod(file, 0o644) == 0, Durable.sync(file) else { throw DiskSpace.writeError(file) }
     }
 
     private static func lists(_ configuration: NodeConfiguration) -> [(name: String, entries: [String])] {

@@ -54,7 +54,7 @@ final class SealedFile {
 
     /// Creates a new encrypted file that only its owner can access.
     init(creating path: String, passphrase: [UInt8]) throws(CommandError) {
-        let salt = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
+        let salt = try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
         seal = try SealedFile.seal(PassphraseSeal.header(salt: salt), passphrase)
         try KeyFiles.create(path, seal.header)
         self.path = path

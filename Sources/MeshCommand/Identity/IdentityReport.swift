@@ -16,7 +16,7 @@ struct IdentityReport {
 
     /// Requests the reports of all instances in parallel.
     static func ask(_ instances: [Instance]) -> [IdentityReport] {
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/identity")) })
+        let answers = AdminClient.send(instances.map { ($0.socket, .get("/identity")) })
         return zip(instances, answers).map { instance, answer in
             IdentityReport(instance: instance, report: read(answer))
         }
@@ -41,7 +41,7 @@ enum RenewalOrder {
     /// Requests a renewal from each instance, and waits for it. Returns each instance's new report or failure, in the order of
     /// `instances`.
     static func give(_ instances: [Instance]) -> [Result<JSON, IdentityFailure>] {
-        let orders = AdminClient.ask(instances.map { ($0.socket, .post("/renew")) }).map(IdentityReport.read)
+        let orders = AdminClient.send(instances.map { ($0.socket, .post("/renew")) }).map(IdentityReport.read)
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
             if case .failure(let failure) = order { .failure(failure) } else { nil }
         }

@@ -45,14 +45,15 @@ struct IdentityRevoke: Command {
         let running = try Instance.all(in: paths)
         let guests: [GuestInstance] = GuestInstance.all(in: paths)
         let given = reason
-        let reason = try PolicyGrammar.stated { () throws(ConfigurationError) in
+        let reason = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.reason(given)
         }
         var revocations: [PolicyRevocation] = []
         for text in subjects {
             revocations.append(
                 PolicyRevocation(
-                    try IdentityRevoke.subject(text, running, guests: guests, TrustFiles.ownDomain(paths)),
+                    try IdentityRevoke.subject(
+                        text, running, guests: guests, TrustFiles.trustDomainName(paths)),
                     reason: reason))
         }
         if !evenIfUnknown { try refuseUnknown(revocations.map(\.subject), KnownNames(paths, running)) }
@@ -83,8 +84,8 @@ struct IdentityRevoke: Command {
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
-            return try PolicyGrammar.stated { () throws(ConfigurationError) in
-                try PolicyGrammar.revoked(kind, value, trustDomain: domain)
+            return try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
+                try PolicyGrammar.revocationSubject(kind, value, trustDomain: domain)
             }
         }
         if let instance = [UInt8](hex: text).flatMap(InstanceID.init) { return .instance(instance) }
@@ -103,8 +104,8 @@ struct IdentityRevoke: Command {
                 return .instance(id)
             }
         }
-        return try PolicyGrammar.stated { () throws(ConfigurationError) in
-            try PolicyGrammar.revoked("identity", name, trustDomain: domain)
+        return try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.revocationSubject("identity", name, trustDomain: domain)
         }
     }
 }

@@ -36,7 +36,7 @@ struct ImageOutcomes {
     var hasFailed: Bool { !failures.isEmpty }
 
     mutating func add(_ image: StoredImage, _ outcome: String) {
-        lines.append("\(Table.visible(image.title)): \(outcome)\n")
+        lines.append("\(Table.sanitized(image.title)): \(outcome)\n")
         members.append(image.json)
     }
 

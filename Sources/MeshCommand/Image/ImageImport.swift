@@ -36,7 +36,7 @@ struct ImageImport: Command {
                         "the image in \(path) has no name", fix: "add a name after the path")
                 }
                 let image = try store.bring(saved.source, as: name)
-                outcomes.add(image, "imported, \(Amount.bytes(Int(clamping: image.bytes)))")
+                outcomes.add(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(path, error) }
         }
         try store.clean()

@@ -25,8 +25,8 @@ struct ImageList: Command {
         for image in images {
             let age = WallTime.currentSeconds() - Int(clamping: image.arrived / 1_000)
             table.add([
-                image.title, String(image.hash.prefix(12)), Amount.bytes(Int(clamping: image.bytes)),
-                Amount.duration(seconds: max(0, age)),
+                image.title, String(image.hash.prefix(12)), HumanReadable.bytes(Int(clamping: image.bytes)),
+                HumanReadable.duration(seconds: max(0, age)),
             ])
         }
         return CommandOutput(text: table.text)

@@ -49,7 +49,7 @@ struct ImagePull: Command {
                 let image = try store.bringFromAnywhere(source, as: name, login: login)
                 let access = RegistryAccess(store.paths)
                 if let login, access.isFollowed(name) { try access.keep(login, for: name) }
-                outcomes.add(image, "pulled, \(Amount.bytes(Int(clamping: image.bytes)))")
+                outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.fullName, error) }
         }
         // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.

@@ -41,7 +41,7 @@ struct ImageUpdate: Command {
         var sources: [WorkloadName: String] = [:]
         let all = [try DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
         for hosts in all {
-            for work in try hosts.placed().works where work.placement.update.isSet {
+            for work in try hosts.placedWorkloads().works where work.placement.update.isSet {
                 scopes[work.workload] = hosts
                 sources[work.workload] = work.source
             }
@@ -84,7 +84,7 @@ private struct UpdateRound {
 
     mutating func carryOut(_ names: [WorkloadName], _ outcomes: inout ManagedOutcomes) throws {
         guard !names.isEmpty else { return }
-        try hosts.waitUntilHeard()
+        try hosts.waitUntilSynced()
         var fetched: [WorkloadName] = []
         for name in names {
             do throws(CommandError) {

@@ -42,7 +42,7 @@ struct ManagedNames: ParsableArguments {
         func refuseGuests(_ names: [String]) throws(CommandError) {
             guard
                 let guests = names.flatMap({ GuestInstance.named($0, in: options.directories.paths) })
-                    .redirection()
+                    .runsInGuestError()
             else { return }
             throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
         }
@@ -52,14 +52,17 @@ struct ManagedNames: ParsableArguments {
         }
         let domain: DomainHosts? = try DomainHosts(runner)
         var sources: [WorkloadName: String] = [:]
-        for work in try DomainHosts(own: runner).placed().works { sources[work.workload] = work.source }
-        // If the names aren't all local workloads, wait for the domain's deployment orders, which a runner that has just started
-        // may lack.
-        if (try? ManagedNames.workloads(names, among: sources)) == nil { try? domain?.waitUntilHeard() }
-        for work in try domain?.placed().works ?? [] where sources[work.workload] == nil {
+        for work in try DomainHosts(own: runner).placedWorkloads().works {
             sources[work.workload] = work.source
         }
-        for name in try change == .remove ? domain?.orphans() ?? [] : [] where sources[name] == nil {
+        // If the names aren't all local workloads, wait for the domain's deployment orders, which a runner that has just started
+        // may lack.
+        if (try? ManagedNames.workloads(names, among: sources)) == nil { try? domain?.waitUntilSynced() }
+        for work in try domain?.placedWorkloads().works ?? [] where sources[work.workload] == nil {
+            sources[work.workload] = work.source
+        }
+        for name in try change == .remove ? domain?.orphanedWorkloads() ?? [] : [] where sources[name] == nil
+        {
             sources[name] = ""
         }
 
@@ -82,7 +85,7 @@ struct ManagedNames: ParsableArguments {
             }
         }
         var executor = PlanExecutor(options.directories.value)
-        executor.outcomes.intruders = ReservedNamespace.intruders(among: sources)
+        executor.outcomes.intruders = ReservedNamespace.userWorkloads(among: sources)
         var lifecycle: LifecycleOptions = lifecycle
         if change == .restart, domain != nil, let project = try? ProjectNames(runner.paths),
             selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
@@ -128,7 +131,7 @@ struct ManagedNames: ParsableArguments {
 
     /// Returns the workloads selected by a pattern such as `shop/*`, or by a file's path.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
-        let intruders = ReservedNamespace.intruders(among: sources)
+        let intruders = ReservedNamespace.userWorkloads(among: sources)
         let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard FileStatus(name) != nil else { return [] }

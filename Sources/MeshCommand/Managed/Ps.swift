@@ -68,12 +68,12 @@ struct Ps: Command, ServiceCommand {
     private func report() throws -> CommandOutput {
         let runner: RunnerClient? = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         if wide, let runner, let hosts = try DomainHosts(runner) {
-            try hosts.waitUntilHeard()
-            runner.keepAnswers()
-            let works = try hosts.placed().works
-            let intruders = ReservedNamespace.intruders(among: works)
+            try hosts.waitUntilSynced()
+            runner.enableResponseCache()
+            let works = try hosts.placedWorkloads().works
+            let intruders = ReservedNamespace.userWorkloads(among: works)
             let list = WideList(
-                hosts: try hosts.all(), waiting: try PendingWorkload.all(hosts),
+                hosts: try hosts.allHosts(), waiting: try PendingWorkload.all(hosts),
                 stopped: works.filter { !$0.shouldRun && !$0.workload.isHidden(besides: intruders) }.map(
                     \.workload),
                 intruders: intruders)

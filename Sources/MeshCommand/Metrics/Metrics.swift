@@ -55,7 +55,7 @@ struct Metrics: Command {
     /// All instances' metrics, and whether every instance answered.
     static func text(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
         let instances = try Instance.all(in: paths)
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
+        let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []
         var isWhole = true
         let host = HostFigures(paths)

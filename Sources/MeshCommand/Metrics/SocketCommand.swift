@@ -43,7 +43,7 @@ struct SocketCommand: Command {
         }
         guard instances.count == 1 else {
             // During a rollout, an old and a new instance can have the same number.
-            let titles: Set<String> = Set(instances.map(\.title))
+            let titles: Set<String> = Set(instances.map(\.uniqueName))
             let names: [String] = titles.count == instances.count ? Array(titles) : instances.map(\.label)
             throw CommandError(
                 "\"\(workload)\" has \(instances.count) instances on this host, each with its own socket",

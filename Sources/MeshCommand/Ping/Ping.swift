@@ -46,13 +46,13 @@ struct Ping: Command {
         var reports: [PingReport] = []
         for (instance, name) in askers where !Ping.isConnected(instance, to: name) {
             StandardError.write(
-                Table.visible("mesh: \(instance.workload) has no session with \(name) yet; trying for 4 s")
+                Table.sanitized("mesh: \(instance.workload) has no session with \(name) yet; trying for 4 s")
                     + "\n")
         }
         for round in 0..<count {
             // Stop if the first round reached nothing, because an immediate retry would fail too.
             if round > 0, !reports.contains(where: \.isReached) { break }
-            let answers = AdminClient.ask(
+            let answers = AdminClient.send(
                 askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)
             for (index, result) in answers.enumerated() {
                 if reports.count <= index { reports.append(PingReport(askers[index].0, askers[index].1)) }
@@ -60,7 +60,7 @@ struct Ping: Command {
             }
         }
         let reached: [Int] = reports.indices.filter { reports[$0].isReached }
-        let large = AdminClient.ask(
+        let large = AdminClient.send(
             reached.map { (askers[$0].0.socket, .post("/ping/large", Array(askers[$0].1.utf8))) },
             timeout: Ping.timeout)
         for (index, result) in zip(reached, large) { reports[index].addLarge(result) }

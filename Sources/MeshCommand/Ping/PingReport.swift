@@ -53,8 +53,8 @@ struct PingReport {
 
     func text(_ paths: PathText) -> String {
         let head = "\(instance.workload) (\(instance.label)) -> \(target): "
-        if let failure { return Table.visible(head + "failed: " + failure) + "\n" }
-        guard isReached else { return Table.visible(head + unreached) + "\n" }
+        if let failure { return Table.sanitized(head + "failed: " + failure) + "\n" }
+        guard isReached else { return Table.sanitized(head + unreached) + "\n" }
         var facts = Table(["", ""])
         let session = told["session"]
         facts.add([
@@ -87,7 +87,7 @@ struct PingReport {
                 ])
             }
         }
-        return Table.visible(head + "reached") + "\n" + PingReport.indented(facts) + instances
+        return Table.sanitized(head + "reached") + "\n" + PingReport.indented(facts) + instances
     }
 
     private static func indented(_ table: Table) -> String {
@@ -104,7 +104,7 @@ struct PingReport {
             "LEFT OUT",
         ])
         func time(_ json: JSON) -> String {
-            json.integer.map { Amount.milliseconds(microseconds: $0) + " ms" } ?? "-"
+            json.integer.map { HumanReadable.milliseconds(microseconds: $0) + " ms" } ?? "-"
         }
         for one in connected + others {
             table.add([
@@ -138,7 +138,7 @@ struct PingReport {
     }
 
     private func sessionText(_ session: JSON) -> String {
-        "for \(Amount.duration(milliseconds: session["age_ms"].integer)), \(session["handshake"].text ?? "?"), "
+        "for \(HumanReadable.duration(milliseconds: session["age_ms"].integer)), \(session["handshake"].text ?? "?"), "
             + "\(session["flows"].integer ?? 0) flows, policy heads "
             + (session["head_equal"].bool == true ? "equal" : "differ")
     }
@@ -146,7 +146,7 @@ struct PingReport {
     private var times: String {
         let mean = roundTrips.reduce(0, +) / max(1, roundTrips.count)
         let all = [roundTrips.min() ?? 0, mean, roundTrips.max() ?? 0]
-        return all.map(Amount.milliseconds(microseconds:)).joined(separator: " / ")
+        return all.map(HumanReadable.milliseconds(microseconds:)).joined(separator: " / ")
             + " ms (min/avg/max of \(roundTrips.count))"
     }
 

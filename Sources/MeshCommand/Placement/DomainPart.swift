@@ -13,9 +13,9 @@ import Workloads
 enum DomainPart {
     static func leave(_ directories: DirectoryOptions) throws(CommandError) {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else { return }
-        let takesPart = try runner.takesPart()
+        let takesPart = try runner.isInDomain()
         if takesPart {
-            let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
+            let names = [WorkloadName.domainStore] + (try ImageHost.managedServers(runner))
             for name in names { _ = try runner.ask(.forget(name)) }
             try DomainHosts(own: runner).waitUntilEnded(names)
         }
@@ -24,7 +24,7 @@ enum DomainPart {
         if isDismissed {
             try runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000) {
                 () throws(CommandError) in
-                try runner.list().allSatisfy { $0.process == 0 && $0.state != .waiting }
+                try runner.listInstances().allSatisfy { $0.process == 0 && $0.state != .waiting }
             }
         }
         if takesPart || isDismissed { try endCarriers(runner.paths) }
@@ -34,7 +34,7 @@ enum DomainPart {
     /// that doesn't participate in a domain doesn't have.
     private static func endCarriers(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
-            let carriers = try Instance.all(in: paths).filter { HostSocket.isCarrier($0.workload) }
+            let carriers = try Instance.all(in: paths).filter { HostSocket.isHelperWorkload($0.workload) }
             guard !carriers.isEmpty else { return }
             for launcher in carriers.compactMap({ $0.report["launcher_pid"].integer }) where launcher > 1 {
                 kill(pid_t(clamping: launcher), SIGTERM)
@@ -47,7 +47,7 @@ enum DomainPart {
     /// back off for up to a minute.
     static func resume(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
-            for row in try runner.list()
+            for row in try runner.listInstances()
             where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {
                 _ = try? runner.ask(.restart(row.slot))
             }
@@ -58,17 +58,17 @@ enum DomainPart {
     /// Starts participating in the domain, if this host may run other hosts' workloads. A failure is only a warning, because the
     /// host can join without participating.
     static func takeAgain(_ directories: DirectoryOptions) {
-        guard DomainHosts.couldTakePart(directories.paths) else { return }
+        guard DomainHosts.canJoinDeployments(directories.paths) else { return }
         do {
-            let runner = try RunnerClient.started(directories.value)
+            let runner = try RunnerClient.connectOrStart(directories.value)
             _ = try runner.ask(.takePart)
-            ImageHost.begin(runner)
+            ImageHost.startServer(runner)
         } catch {
             return StandardError.write(
                 "warning: this host accepts no workloads from its domain until the next mesh apply here: "
                     + "\(error)\n")
         }
-        if let advice = StartAtBoot().enable() { StandardError.write("note: \(advice)\n") }
+        if let advice = RunnerBootUnit().enable() { StandardError.write("note: \(advice)\n") }
     }
 }
 

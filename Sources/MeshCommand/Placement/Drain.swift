@@ -68,19 +68,19 @@ struct Drain: Command {
     }
 
     func answer() throws -> CommandOutput {
-        let hosts = try DomainHosts.needed(options.directories.value)
-        if try off || HostDuty.isGivenUp(host, hosts) { return try giveUp(hosts) }
-        let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
+        let hosts = try DomainHosts.connectOrStart(options.directories.value)
+        if try off || HostDuty.isDeclaredOff(host, hosts) { return try giveUp(hosts) }
+        let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = OwnFiles.all(on: host, options.directories.paths)
         for name in unchecked {
-            Notices.send(Table.visible("warning: " + OwnFiles.uncheckedWarning(on: name)) + "\n")
+            Notices.send(Table.sanitized("warning: " + OwnFiles.uncheckedWarning(on: name)) + "\n")
         }
         for (_, files) in found {
             let line: String =
                 "warning: \(files.workload) cannot move its own files in \(files.directory); if it "
                 + "moves, they are set aside on \(host) (mesh volume list); to keep them with the "
                 + "service, add to its volumes: - NAME:\(files.directory)"
-            Notices.send(Table.visible(line) + "\n")
+            Notices.send(Table.sanitized(line) + "\n")
         }
         var answer = try HostDuty.set(host, .drained, options)
         let ejected: Set<String> = try ejectedProjects(hosts)
@@ -91,7 +91,7 @@ struct Drain: Command {
         }
         failures += try waitForWork(hosts) + ownWork(hosts) + data(hosts)
         let warnings = try before.map { try dataLeftBehind(since: $0, hosts) } ?? []
-        answer.warning = (warnings + failures).map { Table.visible($0) + "\n" }.joined()
+        answer.warning = (warnings + failures).map { Table.sanitized($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
         let text = "\(host): isn't empty, and accepts no new workloads until mesh hosts uncordon \(host)"
@@ -117,15 +117,15 @@ struct Drain: Command {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var told: Set<String> = []
         return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
-            let left = try HostDuty.left(on: host, hosts)
+            let left = try HostDuty.remainingWorkloads(on: host, hosts)
             if left.isEmpty { return [] }
-            let view = try hosts.view()
+            let view = try hosts.placerSnapshot()
             func waits(_ name: WorkloadName) -> [BudgetWait] {
                 view.hostResponses(to: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)
             where MonotonicTime.millisecondsExcludingSuspend() - begin > 2_000 && told.insert(wait).inserted {
-                StandardError.write("mesh: \(Table.visible(wait))\n")
+                StandardError.write("mesh: \(Table.sanitized(wait))\n")
             }
             let once = Set(
                 try HostDuty.hostStatus(of: host, hosts).assignments.filter { $0.value.flags.contains(.once) }
@@ -158,7 +158,8 @@ struct Drain: Command {
 
     /// Returns a message for each workload that the drained host manages locally, because no other host can take those over.
     private func ownWork(_ hosts: DomainHosts) throws -> [String] {
-        let own = try hosts.all().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details.own
+        let own = try hosts.allHosts().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details
+            .own
         return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
@@ -174,7 +175,7 @@ struct Drain: Command {
     /// - Parameter before: the host's status before the drain.
     private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
         let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
-            try HostDuty.claims(of: host, hosts))
+            try HostDuty.assignedWorkloads(of: host, hosts))
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
@@ -200,7 +201,7 @@ struct Drain: Command {
     private func giveUp(_ hosts: DomainHosts) throws -> CommandOutput {
         // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
         // declared off earlier.
-        if try !hosts.placed().works.contains(where: { $0.homeHost == host }) {
+        if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {
             try HostDuty.requireKnown(host, hosts)
         }
         try LostHome.refuseAlive(host, hosts)
@@ -221,10 +222,10 @@ struct Drain: Command {
             return CommandOutput(text: "\(facts)\n", exitCode: exitCode, warning: failures)
         }
         return CommandOutput(
-            text: Table.visible(
+            text: Table.sanitized(
                 "\(host): off; once it is back, run mesh hosts uncordon to place workloads on it again")
                 + "\n"
-                + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+                + begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),
             exitCode: exitCode, warning: failures)
     }
 }

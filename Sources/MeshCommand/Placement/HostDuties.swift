@@ -50,7 +50,7 @@ struct Label: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let hosts = try DomainHosts.needed(options.directories.value)
+        let hosts = try DomainHosts.connectOrStart(options.directories.value)
         try HostDuty.requireKnown(host, hosts)
         var changes: [(name: String, value: String?)] = []
         for label in labels {
@@ -76,7 +76,7 @@ struct Label: Command {
         let text = known.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
         return options.json
             ? CommandOutput(text: "\(JSON.object(["host": .text(host), "labels": .text(text)]))\n")
-            : CommandOutput(text: Table.visible("\(host): \(text.isEmpty ? "no labels" : text)") + "\n")
+            : CommandOutput(text: Table.sanitized("\(host): \(text.isEmpty ? "no labels" : text)") + "\n")
     }
 }
 
@@ -85,12 +85,12 @@ extension HostDuty {
     static func set(_ name: String, _ duty: HostStatus.SchedulingStatus, _ options: ReportOptions) throws
         -> CommandOutput
     {
-        let hosts = try DomainHosts.needed(options.directories.value)
+        let hosts = try DomainHosts.connectOrStart(options.directories.value)
         // This change also readmits a host that was declared off while it was only unreachable.
         try HostDuty.requireKnown(name, hosts)
         try hosts.changeHost(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {
-            try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
+            try hosts.allHosts().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
         let text = isDone ? duty.rawValue : "is not responding; the change applies when it reconnects"
         return options.json

@@ -38,7 +38,7 @@ struct WideList {
             ])
         }
         let scales = counts.map { name, count in
-            Table.visible("\(name): \(count.number) instances: \(count.reason)") + "\n"
+            Table.sanitized("\(name): \(count.number) instances: \(count.reason)") + "\n"
         }
         return (claims.isEmpty && waiting.isEmpty && stopped.isEmpty ? "" : workloads.text + "\n")
             + machines.text

@@ -50,7 +50,7 @@ enum PlanReport {
         var applied: AppliedFiles = project.files
         try applied.assignRoles(project.paths)
         applied.noteIgnoredSettings(
-            isInDomain: DomainHosts.couldTakePart(project.paths), project.paths)
+            isInDomain: DomainHosts.canJoinDeployments(project.paths), project.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
         let problems = PlanReport.problems(applied)
         let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
@@ -61,23 +61,24 @@ enum PlanReport {
         guard problems.isEmpty else {
             return CommandOutput(
                 text: SecretSources.masked(text) + "\n"
-                    + problems.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
+                    + problems.map { Table.sanitized("\($0.file ?? ""): refused: \($0.error)") + "\n" }
+                    .joined(),
                 exitCode: exitCode)
         }
         let places = try AppliedPlacement.complete(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
-        if !exclusive.isEmpty, DomainHosts.couldTakePart(project.paths) {
+        if !exclusive.isEmpty, DomainHosts.canJoinDeployments(project.paths) {
             text +=
-                Table.visible(
+                Table.sanitized(
                     "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh hosts drain"
                         + " moves it") + "\n"
         }
         let limits =
             HostLimits.notes(on: applied.workloads.map(\.configuration))
             + TakeoverReport.notes(on: places, project.paths) + applied.warnings
-        if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
+        if !limits.isEmpty { text += "\n" + limits.map { Table.sanitized($0) + "\n" }.joined() }
         return CommandOutput(text: SecretSources.masked(text), exitCode: exitCode)
     }
 
@@ -102,13 +103,13 @@ enum PlanReport {
             let offers = (project.plan.project.missing + project.plan.offers).map {
                 "\($0.file ?? ""):\($0.line): note: \($0.error)"
             }
-            if !offers.isEmpty { parts.append(offers.map { Table.visible($0) + "\n" }.joined()) }
+            if !offers.isEmpty { parts.append(offers.map { Table.sanitized($0) + "\n" }.joined()) }
         }
         if let manifests = applied.manifests { parts.append(lines(manifests.findings)) }
         let notes = applied.workloads.flatMap { workload in
             workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
         }
-        if !notes.isEmpty { parts.append(notes.map { Table.visible($0) + "\n" }.joined()) }
+        if !notes.isEmpty { parts.append(notes.map { Table.sanitized($0) + "\n" }.joined()) }
         if !applied.workloads.isEmpty { parts.append(workloads(applied)) }
         if !applied.mounts.all.isEmpty { parts.append(applied.mounts.table(applied.dataSettings)) }
         if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
@@ -138,7 +139,7 @@ enum PlanReport {
             for finding in own.sorted(by: { $0.line < $1.line }) {
                 table.add(["\(finding.line)", finding.key, wording(finding.fate)])
             }
-            text += (files.count > 1 ? Table.visible(file) + "\n" : "") + table.text + "\n"
+            text += (files.count > 1 ? Table.sanitized(file) + "\n" : "") + table.text + "\n"
         }
         let counts = [
             ("keys supported as written", 0), ("with differences", 1), ("without effect", 2), ("refused", 3),

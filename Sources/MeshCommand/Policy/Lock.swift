@@ -29,7 +29,7 @@ struct Lock: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let pattern = try PolicyGrammar.operand(identity, paths)
-        let (duration, text) = try PolicyGrammar.stated { () throws(ConfigurationError) in
+        let (duration, text) = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             (try PolicyGrammar.duration(ttl), try PolicyGrammar.reason(reason))
         }
         var draft = try PolicyDraft(following: paths)
@@ -44,7 +44,7 @@ struct Lock: Command {
         if !known.has(pattern) {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"
             answer.warning +=
-                Table.visible(
+                Table.sanitized(
                     "mesh: the name \(pattern) is unknown on this host, but was locked anyway; \(fix)")
                 + "\n"
         }
@@ -84,9 +84,9 @@ struct Unlock: Command {
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
     static func operand(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
-        try stated { () throws(ConfigurationError) in
+        try withUsageError { () throws(ConfigurationError) in
             try pattern(
-                text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.ownDomain(paths))
+                text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.trustDomainName(paths))
         }
     }
 }

@@ -65,7 +65,7 @@ extension CompiledPolicyFile {
     /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
     /// - Returns: notes about the entries that were kept.
     mutating func inherit(_ paths: MeshPaths, replaces: Bool) throws(CommandError) -> [String] {
-        guard let current = PolicyDocument.merged(try HeldPolicy.all(paths)) else { return [] }
+        guard let current = PolicyDocument.merged(try StoredPolicies.all(paths)) else { return [] }
         guard replaces else { return carryOver(from: current, at: KeyFiles.now()) }
         let now: WallTime = KeyFiles.now()
         let tokens: [SharedGuestToken] = try GuestTokenStore.tokens(paths).filter {

@@ -42,7 +42,7 @@ struct PolicyBeacon: ParsableCommand {
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
             )
         }
-        let signer = SigningKeyPair(seed: try KeyFiles.key(key ?? paths.policyKeyFile))
+        let signer = SigningKeyPair(seed: try KeyFiles.readKey(key ?? paths.policyKeyFile))
         try check(signer.publicKey, paths)
         var sent: UInt64 = 0
         var link = try PolicyLink(paths)
@@ -63,7 +63,7 @@ struct PolicyBeacon: ParsableCommand {
 
     /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
     private func check(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
-        guard let policy = try HeldPolicy.read(paths) else { return }
+        guard let policy = try StoredPolicies.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
                 "the current policy doesn't list the key \(key.keyID.hex) in freshness, "

@@ -39,7 +39,7 @@ struct PolicyChanges {
     init(
         to given: CompiledPolicyFile, _ paths: MeshPaths, replaces: Bool = false
     ) throws(CommandError) {
-        let current = try HeldPolicy.read(paths)
+        let current = try StoredPolicies.read(paths)
         var file = given
         _ = try file.inherit(paths, replaces: replaces)
         let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.nowhere
@@ -60,7 +60,7 @@ struct PolicyChanges {
         self.next = next
         let instances = try Instance.all(in: paths)
         subjects = PolicySubjects(instances)
-        configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) }).compactMap {
+        configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) }).compactMap {
             answer in
             (try? answer.get())?.json.flatMap { WorkloadConfiguration(told: $0) }
         }
@@ -267,7 +267,7 @@ extension PolicyChanges {
         }
         let how = isAudit ? "would be cut; audit mode cuts none" : "would be cut"
         lines.append("\(lost.count) of \(liveFlows) live flows here \(how)")
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     private var json: JSON {

@@ -30,7 +30,7 @@ struct PolicyFileArgument: ParsableArguments {
 
     static func compile(_ file: String, _ paths: MeshPaths) throws(ConfigurationFailure) -> CompiledPolicyFile
     {
-        try compile(ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum), file, paths)
+        try compile(ConfigurationCompiler.readFile(file, atMost: Limits.policyBytesMaximum), file, paths)
     }
 
     /// - Parameter file: the name of the file that `bytes` came from, for error messages.
@@ -39,6 +39,7 @@ struct PolicyFileArgument: ParsableArguments {
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
         let ownKey = (try? PolicyKey.installed(paths))?.key.publicKey
         return try PolicyCompiler.compile(
-            bytes, file: file, trustDomain: TrustFiles.ownDomain(paths), ownKey: ownKey, at: KeyFiles.now())
+            bytes, file: file, trustDomain: TrustFiles.trustDomainName(paths), ownKey: ownKey,
+            at: KeyFiles.now())
     }
 }

@@ -89,7 +89,7 @@ struct PolicyCompiler {
         _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownKey: SigningPublicKey? = nil,
         at now: WallTime
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
-        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
             compiler.note { (compiler) throws(ConfigurationProblem) in try compiler.read(bytes) }
             compiler.checkMeaning()
@@ -119,7 +119,7 @@ struct PolicyCompiler {
             bytes, atMost: Limits.policyBytesMaximum, beginning: "mesh-policy: 1")
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
-                line: root.line, "the file contains \(root.isNull ? "no value" : root.spelling)",
+                line: root.line, "the file contains \(root.isNull ? "no value" : root.errorDescription)",
                 fix: "start with \"mesh-policy: 1\", followed by one key per line")
         }
         guard let first = pairs.first, case .text("mesh-policy", _) = first.key.content else {
@@ -129,7 +129,7 @@ struct PolicyCompiler {
         }
         guard case .text("1", _) = first.value.content else {
             throw ConfigurationProblem(
-                line: first.value.line, "unknown schema version mesh-policy: \(first.value.spelling)",
+                line: first.value.line, "unknown schema version mesh-policy: \(first.value.errorDescription)",
                 fix: "write \"mesh-policy: 1\", or use a newer mesh")
         }
         for pair in pairs.dropFirst() {
@@ -230,7 +230,7 @@ extension PolicyCompiler {
         let example = "{keys: [self]}"
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "freshness must be a mapping, not \(value.spelling)",
+                line: value.line, "freshness must be a mapping, not \(value.errorDescription)",
                 fix: "write \(example)")
         }
         let values = try ConfigurationCompiler.uniqueKeys(pairs, known: ["keys"], what: "freshness")
@@ -259,7 +259,7 @@ extension PolicyCompiler {
         }
         guard let key = [UInt8](hex: text).flatMap(SigningPublicKey.init) else {
             throw ConfigurationProblem(
-                line: item.line, "keys contains \(item.spelling), which isn't a key",
+                line: item.line, "keys contains \(item.errorDescription), which isn't a key",
                 fix: "write self, or the 64 digits of public_key in mesh trust policy-key --json")
         }
         return key
@@ -278,8 +278,8 @@ extension PolicyCompiler {
         }
         let text = try ConfigurationCompiler.text(value, kind)
         return PolicyRevocation(
-            try value.checked { () throws(ConfigurationError) in
-                try PolicyGrammar.revoked(kind, text, trustDomain: trustDomain)
+            try value.withErrorLine { () throws(ConfigurationError) in
+                try PolicyGrammar.revocationSubject(kind, text, trustDomain: trustDomain)
             }, reason: try reason(values["reason"]))
     }
 
@@ -299,7 +299,8 @@ extension PolicyCompiler {
             let text = try ConfigurationCompiler.text(value, "ttl")
             until =
                 now
-                + (try value.checked { () throws(ConfigurationError) in try PolicyGrammar.duration(text) })
+                + (try value.withErrorLine { () throws(ConfigurationError) in try PolicyGrammar.duration(text)
+                })
         default:
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks needs either until or ttl", fix: "write \(example)")
@@ -310,6 +311,6 @@ extension PolicyCompiler {
     private func reason(_ value: YAMLValue?) throws(ConfigurationProblem) -> String {
         guard let value else { return "" }
         let text = try ConfigurationCompiler.text(value, "reason")
-        return try value.checked { () throws(ConfigurationError) in try PolicyGrammar.reason(text) }
+        return try value.withErrorLine { () throws(ConfigurationError) in try PolicyGrammar.reason(text) }
     }
 }

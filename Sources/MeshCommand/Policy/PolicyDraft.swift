@@ -20,7 +20,7 @@ struct PolicyDraft {
     /// the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
-        held = try HeldPolicy.all(paths)
+        held = try StoredPolicies.all(paths)
         document =
             PolicyDocument.merged(held)
             ?? PolicyDocument(
@@ -34,7 +34,7 @@ struct PolicyDraft {
     /// Starts from a policy file, which replaces the current policy's content.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
-        held = try HeldPolicy.all(paths)
+        held = try StoredPolicies.all(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.now())
         advance()

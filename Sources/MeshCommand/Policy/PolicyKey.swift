@@ -20,7 +20,7 @@ struct PolicyKey {
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
             )
         }
-        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        let revoked = StoredPolicies.revokedKeyIDs(paths)
         var problem: String?
         for directory in paths.keyDirectories {
             do throws(CommandError) { return try PolicyKey(directory, files, revoked) } catch {
@@ -47,7 +47,7 @@ struct PolicyKey {
         guard FileStatus(keyFile) != nil else {
             throw CommandError("this host has no policy key (\(keyFile))", fix: "")
         }
-        key = SigningKeyPair(seed: try KeyFiles.key(keyFile))
+        key = SigningKeyPair(seed: try KeyFiles.readKey(keyFile))
         guard FileStatus(certificateFile) != nil else {
             throw CommandError(
                 "the policy key of this host isn't certified yet: have its request signed, and install "

@@ -36,7 +36,7 @@ struct PolicyRollout {
         let start = MonotonicTime.millisecondsExcludingSuspend()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
         // Check that the policy is on disk. A node writes a policy before confirming it, so a missing one means that the write failed.
-        if try !HeldPolicy.all(paths).contains(where: {
+        if try !StoredPolicies.all(paths).contains(where: {
             $0.head == policy.head || $0.head.epoch > policy.head.epoch
         }) {
             unwritten = paths.policyFile
@@ -109,7 +109,7 @@ struct PolicyRollout {
                 + "\(place.problem); see its sidecar.log\n"
         }
         return CommandOutput(
-            text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode,
+            text: lines.map { Table.sanitized($0) + "\n" }.joined(), exitCode: exitCode,
             warning: missing.joined() + (lost ?? ""))
     }
 

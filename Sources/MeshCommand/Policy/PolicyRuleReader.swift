@@ -67,7 +67,7 @@ struct PolicyRuleReader {
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.ports(value) }
         if let value = values["protocol"] {
             let text = try ConfigurationCompiler.text(value, "protocol")
-            rule.protocol = try value.checked { () throws(ConfigurationError) in
+            rule.protocol = try value.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.flowProtocol(text)
             }
         }
@@ -75,7 +75,9 @@ struct PolicyRuleReader {
         if let value = values["channels"] { rule.channels = try PolicyRuleReader.channels(value, values) }
         if let value = values["requests"] {
             let texts: [String] = try PolicyRuleReader.texts(value, "requests")
-            rule.requests = try value.checked { () throws(ConfigurationError) in try RequestRule.list(texts) }
+            rule.requests = try value.withErrorLine { () throws(ConfigurationError) in
+                try RequestRule.list(texts)
+            }
         }
         if let value = values["window"] { rule.window = try PolicyRuleReader.window(value) }
     }
@@ -152,7 +154,7 @@ struct PolicyRuleReader {
                 throw ConfigurationProblem(
                     line: value.line,
                     party.executables == nil
-                        ? "self requires a digest" : "self is \(value.spelling), but must be true",
+                        ? "self requires a digest" : "self is \(value.errorDescription), but must be true",
                     fix: "write self: true next to digest, or omit it")
             }
             party.believesOwnWord = true
@@ -163,7 +165,7 @@ struct PolicyRuleReader {
         let text = try ConfigurationCompiler.text(item, "digest")
         guard let digest = [UInt8](hex: text), digest.count == 32 else {
             throw ConfigurationProblem(
-                line: item.line, "digest contains \(item.spelling), which isn't a SHA-256 hash",
+                line: item.line, "digest contains \(item.errorDescription), which isn't a SHA-256 hash",
                 fix: "write its 64 digits, as sha256sum prints them")
         }
         return digest
@@ -183,7 +185,7 @@ struct PolicyRuleReader {
 
     private static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
         if case .list = value.content { return try ConfigurationCompiler.ports(value) }
-        return [try ConfigurationCompiler.number(value)]
+        return [try ConfigurationCompiler.parsePort(value)]
     }
 
     private static func window(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.Window {
@@ -206,7 +208,7 @@ struct PolicyRuleReader {
             .split(separator: "-", omittingEmptySubsequences: false).map(minute)
         guard ends.count == 2, let start = ends[0], let end = ends[1], start != end, start < 1440 else {
             throw ConfigurationProblem(
-                line: value.line, "daily is \(value.spelling), which is not a valid time range",
+                line: value.line, "daily is \(value.errorDescription), which is not a valid time range",
                 fix: "write two times of day in UTC, such as 22:00-06:00")
         }
         return PolicyRule.Window.Daily(start: start, end: end)
@@ -230,7 +232,7 @@ extension PolicyGrammar {
     ) throws(ConfigurationProblem) -> [String: String] {
         guard case .mapping(let pairs) = value.content, !pairs.isEmpty else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) is \(value.spelling), but must be a non-empty mapping",
+                line: value.line, "\(key) is \(value.errorDescription), but must be a non-empty mapping",
                 fix: "write {tier: gold}")
         }
         var texts: [String: String] = [:]

@@ -20,7 +20,7 @@ struct PolicyShow: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
-        let all = try HeldPolicy.all(paths)
+        let all = try StoredPolicies.all(paths)
         let held = all.validPolicies
         guard let policy = held.first, let document = PolicyDocument.merged(held) else {
             return CommandOutput(
@@ -52,7 +52,7 @@ struct PolicyShow: Command {
         }
         for instance in others {
             let stated = instance.policyHead.map { "\($0)" } ?? "none"
-            head += Table.visible("# \(instance.workload) (\(instance.label)) reports \(stated)") + "\n"
+            head += Table.sanitized("# \(instance.workload) (\(instance.label)) reports \(stated)") + "\n"
         }
         return CommandOutput(text: head + PolicyText.file(document), exitCode: exitCode)
     }

@@ -13,7 +13,7 @@ struct PolicySubjects {
     init() {}
 
     init(_ instances: [Instance]) {
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })
+        let answers = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })
         for (instance, answer) in zip(instances, answers) {
             guard let json = (try? answer.get())?.json else { continue }
             if let subject = PolicySubjects.subject(json["leaf"]) {

@@ -85,6 +85,6 @@ struct PolicyTest: Command {
         }
         let word = verdict.isAllowed ? "allowed" : isAudit ? "would be denied (audit)" : "denied"
         return CommandOutput(
-            text: Table.visible("\(word): \(from) -> \(to):\(port), by \(rule)") + "\n", exitCode: exitCode)
+            text: Table.sanitized("\(word): \(from) -> \(to):\(port), by \(rule)") + "\n", exitCode: exitCode)
     }
 }

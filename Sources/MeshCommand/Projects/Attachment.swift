@@ -55,7 +55,7 @@ struct Attachment {
     }
 
     func run() throws {
-        let signals: Int32 = TakenSignals.descriptor([SIGINT, SIGTERM])
+        let signals: Int32 = InterceptedSignals.descriptor([SIGINT, SIGTERM])
         let logs: pid_t? = shown.isEmpty ? nil : try followLogs()
         let waiter: pid_t? = request.abortsOnExit ? try startWaiter() : nil
         var polled: [Poll.Source] = [signals, (waiter ?? logs).map(mesh_pidfd_open) ?? -1].map(
@@ -89,7 +89,7 @@ struct Attachment {
             + (request.has(.compose)
                 ? Logs.composeOptions(for: files.compose.map { ProjectOutline($0).services } ?? []) : [])
         var logs = ChildProcess(
-            [try ProgramSearch.installed(), "logs", "--follow", "--since", since] + form
+            [try ProgramSearch.requireMeshProgram(), "logs", "--follow", "--since", since] + form
                 + request.directories.arguments
                 + shown.map(\.description),
             // Redirect standard input, because with the terminal as its input ssh would forward Ctrl-C to the remote machine

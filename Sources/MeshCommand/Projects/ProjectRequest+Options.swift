@@ -102,7 +102,7 @@ extension ProjectRequest {
         throw CommandError(
             "-v \(text) would write to this machine, but the command runs on MESH_HOST; nothing was changed",
             fix: "add :ro to send the files, or use an absolute path on that host",
-            exitCode: OrderedRun.ownFailure)
+            exitCode: ExecSession.ownFailure)
     }
 
     private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {

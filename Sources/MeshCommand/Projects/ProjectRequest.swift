@@ -31,7 +31,7 @@ struct ProjectRequest {
 
     var paths: MeshPaths { directories.paths }
     var isJSON: Bool { has(.json) }
-    var trustDomain: String? { givenTrustDomain ?? TrustFiles.ownDomain(.current()) }
+    var trustDomain: String? { givenTrustDomain ?? TrustFiles.trustDomainName(.current()) }
     /// Whether files sent to a remote host are installed in the project's permanent directory there.
     var installsFiles: Bool { verb == .apply && !has(.diff) || verb == .run }
     /// Whether the command needs the project's secrets and build contexts.

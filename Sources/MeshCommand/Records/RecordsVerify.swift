@@ -98,7 +98,7 @@ struct LinesWritten {
 
     init(in paths: MeshPaths) {
         let directories = FileBytes.names(in: paths.instancesDirectory)
-        let answers = AdminClient.ask(
+        let answers = AdminClient.send(
             directories.map {
                 ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics"))
             })
@@ -277,7 +277,7 @@ struct SeriesVerdict {
             lines.append("  and \(findingCount - findings.count) more problems")
         }
         lines += notes.map { "  note: \($0)" }
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     var json: JSON {

@@ -29,7 +29,7 @@ struct EarlierServer {
         }
         for path in project.sender.openBinds where request.installsFiles {
             Notices.send(
-                Table.visible(
+                Table.sanitized(
                     "warning: if \(path) is new on \(host.name), its earlier release gives it mode 0755")
                     + "\n")
         }
@@ -110,7 +110,7 @@ struct EarlierServer {
         func refusal(_ reason: String) -> CommandError {
             CommandError(
                 "\(host.name) has an earlier release, which runs a service as it was last applied, and \(reason)",
-                fix: "apply the file first, or see mesh upgrade", exitCode: OrderedRun.ownFailure)
+                fix: "apply the file first, or see mesh upgrade", exitCode: ExecSession.ownFailure)
         }
         guard !request.has(.compose),
             ![.deps, .volume, .capDrop, .build, .policy].contains(where: request.has)

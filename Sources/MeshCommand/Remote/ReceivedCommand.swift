@@ -65,7 +65,7 @@ enum ReceivedCommand {
         (request.files, request.selection.file, request.selection.envFile) = (
             named.files, named.composeFiles, named.envFiles
         )
-        let notes: String = try receiver.enter(request.paths).map { Table.visible($0) + "\n" }.joined()
+        let notes: String = try receiver.enter(request.paths).map { Table.sanitized($0) + "\n" }.joined()
         // Keep the staging paths, so that they can be replaced by the permanent paths in the command's messages.
         let staged: ReceivedProject = receiver.received
         var answer: CommandOutput

@@ -93,7 +93,7 @@ struct RemoteCommand {
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
-        var ssh = OfferingSSH(offer)
+        var ssh = InputOfferSSHSession(offer)
         let code: Int32 = try SSHHost.withoutLoginOutput {
             SSHHost.exitCode(
                 of: try ssh.run(sshWords(words, variables: variables + [ssh.variable], options: ["-T"])))
@@ -177,7 +177,7 @@ struct RemoteCommand {
             let there: UInt16 = first + UInt16(index)
             words += ["--shown", "\(port.forwarded.address) \(port.port)"]
             words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
-            options += RemoteCommand.tunnel(port.place, to: there)
+            options += RemoteCommand.tunnel(port.endpointText, to: there)
         }
         try execute(words, options: options)
     }

@@ -32,7 +32,7 @@ struct RemoteProject {
             named: try request.namedFiles(of: files.compose), words: words, runs: request.needsSecrets)
         if request.verb == .restart { sender.dropSeeds() }
         self.sender = sender
-        for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
+        for note in sender.notes { Notices.send(Table.sanitized(note) + "\n") }
     }
 
     /// Sends the project's read-only files before a restart, so that the restart picks up local edits as it would on a single machine.

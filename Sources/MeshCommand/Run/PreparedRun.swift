@@ -43,10 +43,10 @@ struct PreparedRun {
 
     /// Loads the run that this host's agent has received from another host. Returns nil if no agent started this process.
     init?(sentWith command: [String], directories: MeshDirectories) throws {
-        guard let file = getenv(OrderedRun.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
+        guard let file = getenv(ExecSession.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
             return nil
         }
-        unsetenv(OrderedRun.specVariable)
+        unsetenv(ExecSession.specVariable)
         defer { close(file) }
         lseek(file, 0, SEEK_SET)
         let spec = try WorkloadSpec(canonical: FileBytes.read(file, upTo: 8 << 20) ?? [])
@@ -72,7 +72,7 @@ struct PreparedRun {
             .text(run.name.description), optional(run.host), run.spec.map { .bytes($0.encoded()) } ?? .null,
             .texts(command), optional(directories.runtimeDirectory), optional(directories.stateDirectory),
         ])
-        let path: String = "\(directory)/\(try KeyFiles.serial()).sent"
+        let path: String = "\(directory)/\(try KeyFiles.randomSerial()).sent"
         try launch.write(item.encoded(), to: path)
         return path
     }
@@ -108,7 +108,7 @@ struct PreparedRun {
                 .run, order, spec: run.spec, isInteractive: true,
                 at: ProgramTarget(host: host, workload: name, instance: name), paths)
         } catch let failure as CommandError where failure.exitCode != 126 {
-            throw CommandError(failure.what, fix: failure.fix, exitCode: OrderedRun.ownFailure)
+            throw CommandError(failure.what, fix: failure.fix, exitCode: ExecSession.ownFailure)
         }
     }
 
@@ -134,7 +134,7 @@ struct PreparedRun {
             setenv(MeshPaths.orderedImageName, digests.text, 0)
         }
         var record = OneOffRun(
-            workload: run.name, id: try KeyFiles.random().withUnsafeBytes { Array($0).hex })
+            workload: run.name, id: try KeyFiles.randomKey().withUnsafeBytes { Array($0).hex })
         (record.volumes, record.image) = (configuration.namedVolumes(), configuration.image.name)
         record.startedAt = WallTime.currentSeconds()
         try launch.execute(

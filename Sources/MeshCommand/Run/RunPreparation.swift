@@ -30,7 +30,7 @@ final class RunPreparation: ProjectSource {
             throw CommandError(
                 "no compose file here has a service \"\(given.services[0])\"",
                 fix: "specify the file with -f",
-                exitCode: OrderedRun.ownFailure)
+                exitCode: ExecSession.ownFailure)
         }
         return found
     }
@@ -55,7 +55,7 @@ final class RunPreparation: ProjectSource {
             throw CommandError(
                 "there is no service \"\(service)\" in \(file)",
                 fix: "use one of: \(names.joined(separator: ", "))",
-                exitCode: OrderedRun.ownFailure)
+                exitCode: ExecSession.ownFailure)
         }
         // Throw if the file defines the service but mesh can't run it, so that the name doesn't resolve to another project's workload.
         if try ProjectNames(given.paths)?.workload(called: service) != nil {
@@ -79,7 +79,7 @@ final class RunPreparation: ProjectSource {
         }
         var executor = PlanExecutor(request.directories, source: self)
         try executor.run(try intent())
-        for note in executor.plan?.notes ?? [] { Notices.send(Table.visible(note) + "\n") }
+        for note in executor.plan?.notes ?? [] { Notices.send(Table.sanitized(note) + "\n") }
         guard let planned else { preconditionFailure("the plan of a run must end with its program") }
         return PreparedRun(
             planned, command: request.command, directories: request.directories,
@@ -94,7 +94,7 @@ final class RunPreparation: ProjectSource {
         guard answer.exitCode == 0 else {
             throw CommandError(
                 "the dependencies of \(service) haven't started", fix: "see the errors above",
-                exitCode: OrderedRun.ownFailure)
+                exitCode: ExecSession.ownFailure)
         }
     }
 
@@ -112,7 +112,7 @@ final class RunPreparation: ProjectSource {
         var files: AppliedFiles = project.files
         // Resolve the image digest and the mount roles if the run may go to another host, which needs them.
         if let name = files.service(called: service)?.spec.workload,
-            project.received != nil || DomainHosts.running(paths) != nil
+            project.received != nil || DomainHosts.connectIfRunning(paths) != nil
                 || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
         {
             try files.takeImages(in: paths, pulling: [name])
@@ -127,7 +127,7 @@ final class RunPreparation: ProjectSource {
 
     private func managedWorkload() throws -> AppliedWorkload {
         func failure(_ what: String, fix: String) -> CommandError {
-            CommandError(what, fix: fix, exitCode: OrderedRun.ownFailure)
+            CommandError(what, fix: fix, exitCode: ExecSession.ownFailure)
         }
         let text: String = try ProjectNames(paths)?.workload(called: service) ?? service
         guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {

@@ -26,7 +26,7 @@ struct SingleLaunch {
         _ configuration: WorkloadConfiguration, as kind: String, in workingDirectory: String,
         options: [String], run: OneOffRun? = nil
     ) throws -> Never {
-        guard let launcher = ProgramSearch.own("mesh-launch") else {
+        guard let launcher = ProgramSearch.findMeshProgram("mesh-launch") else {
             throw CommandError(
                 "mesh-launch was not found next to mesh or in PATH",
                 fix: "install all mesh executables together")

@@ -145,7 +145,7 @@ struct FileCopy {
             !bytes.isEmpty
         {
             var passed: [UInt8] = []
-            do throws(TarFilter.Refusal) { try filter.take(bytes[...], into: &passed) } catch {
+            do throws(TarFilter.Refusal) { try filter.filter(bytes[...], into: &passed) } catch {
                 refusal = error
             }
             isWritten = FileBytes.write(passed, to: output)
@@ -160,13 +160,14 @@ struct FileCopy {
         }
         if let refusal {
             throw CommandError(
-                Table.visible("\(title.source) was not copied completely: \(refusal.reason)"),
+                Table.sanitized("\(title.source) was not copied completely: \(refusal.reason)"),
                 fix: "check both paths; add /. to copy a directory's content; -L copies the target of a link")
         }
         try check(statuses + [isWritten && end != nil ? 0 : -1])
         if let device = filter.skipped.first {
             throw CommandError(
-                Table.visible("devices such as \(device) weren't copied"), fix: "all other files were copied")
+                Table.sanitized("devices such as \(device) weren't copied"),
+                fix: "all other files were copied")
         }
     }
 
@@ -195,7 +196,8 @@ struct FileCopy {
         }
         (transfer.followsLink, transfer.keepsOwners) = (followsLink, keepsOwners)
         let exec: [String] = [
-            "env", "\(FileTransfer.variableName)=\(transfer.variableValue)", try ProgramSearch.installed(),
+            "env", "\(FileTransfer.variableName)=\(transfer.variableValue)",
+            try ProgramSearch.requireMeshProgram(),
             "exec",
         ]
         return ChildProcess(

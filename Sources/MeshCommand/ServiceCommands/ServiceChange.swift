@@ -43,7 +43,7 @@ final class ServiceChange: ProjectSource {
             + services.filter(\.hasState).map { "the state of \($0.workload)" }
         if request.has(.volumes), !left.isEmpty {
             answer.warning +=
-                Table.visible(
+                Table.sanitized(
                     "note: kept \(left.joined(separator: ", ")); use mesh compose down -v to remove such "
                         + "data too"
                 ) + "\n"

@@ -5,7 +5,7 @@ import SystemIO
 enum Confirmation {
     /// Prints a warning, and asks whether to continue if the input is a terminal. A script continues without a question.
     static func ask(_ warning: String, isConfirmed: Bool) throws(CommandError) {
-        Notices.send(Table.visible("warning: \(warning)") + "\n")
+        Notices.send(Table.sanitized("warning: \(warning)") + "\n")
         guard !isConfirmed, isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1,
             tcgetpgrp(STDIN_FILENO) == getpgrp()
         else { return }

@@ -43,7 +43,7 @@ enum ExitCodes {
     private static func printError(_ text: String) {
         let cells: [Substring] = SecretSources.masked(text).split(
             separator: "\t", omittingEmptySubsequences: false)
-        StandardError.write(cells.map { Table.visibleLines(String($0)) }.joined(separator: "\t") + "\n")
+        StandardError.write(cells.map { Table.sanitizedLines(String($0)) }.joined(separator: "\t") + "\n")
     }
 
     /// Converts one of mesh's exit codes to 1 if `followCompose` is set. 0 is kept, and so are 126 and 127, which concern the

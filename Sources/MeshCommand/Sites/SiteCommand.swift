@@ -80,8 +80,8 @@ struct SiteRenew: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        var report = try SiteReport(try RunnerClient.started(options.directories.value))
-        guard HostPeer.own(options.directories.paths)?.mayRunEverything ?? true else {
+        var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
+        guard HostPeer.local(options.directories.paths)?.mayRunEverything ?? true else {
             throw SiteRenewal.withoutKeys
         }
         let plan = report.plan

@@ -21,7 +21,7 @@ struct SplitReport {
 
     init(_ name: WorkloadName, _ paths: MeshPaths) throws {
         self.name = name
-        split = try HeldPolicy.read(paths)?.document.splits.first { $0.workload == name }
+        split = try StoredPolicies.read(paths)?.document.splits.first { $0.workload == name }
         for instance in try Instance.all(in: paths) {
             if instance.workload == name.description, let version = instance.report["version"].text {
                 running.insert(version)
@@ -74,7 +74,7 @@ struct SplitReport {
         let idle = running.sorted().filter { place.shareIndex(of: VersionPrefix(stated: $0)) == nil }.map {
             "mesh: version \($0) of \(name) is running, but gets no flows"
         }
-        return (missing + idle).map { Table.visible($0) + "\n" }.joined()
+        return (missing + idle).map { Table.sanitized($0) + "\n" }.joined()
     }
 
     func answer(json isJSON: Bool) throws -> CommandOutput {

@@ -52,8 +52,8 @@ struct Top: Command {
         while true {
             repeat {
                 guard let calls else { continue }
-                calls.resume { _ in query }
-                for (host, event) in calls.events(of: calls.open) {
+                calls.retryFailedCalls { _ in query }
+                for (host, event) in calls.events(of: calls.hostsWithOpenCalls) {
                     others[host] =
                         if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }
                 }
@@ -89,7 +89,7 @@ struct Top: Command {
         var view = try view()
         let reports: [(host: String?, report: JSON)] = try TopWatch.reports(of: subject.workload, in: &view)
         let list = JSON.list(
-            reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
+            reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let json = JSON.object([
             "instances": list, "machine": reports.first?.report["machine"] ?? .null,
             "machines": .list(reports.map { $0.report["machine"] }),
@@ -105,13 +105,15 @@ struct Top: Command {
     ///   different columns.
     private func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
-        let rows = reports.flatMap { host, report in report["rows"].list.map { $0.from(host ?? own) } }
-            .sorted {
-                ($0["WORKLOAD"].text ?? "", $0["host"].text ?? "") < (
-                    $1["WORKLOAD"].text ?? "", $1["host"].text ?? ""
-                )
-            }
-        let troubles = Table.visibleLines(reports.first?.report["troubles"].text ?? "")
+        let rows = reports.flatMap { host, report in
+            report["rows"].list.map { $0.taggedWithHost(host ?? own) }
+        }
+        .sorted {
+            ($0["WORKLOAD"].text ?? "", $0["host"].text ?? "") < (
+                $1["WORKLOAD"].text ?? "", $1["host"].text ?? ""
+            )
+        }
+        let troubles = Table.sanitizedLines(reports.first?.report["troubles"].text ?? "")
         guard !rows.isEmpty else {
             return troubles
                 + (hasHosts ? "No such workload is running.\n" : "No workloads are running here.\n")

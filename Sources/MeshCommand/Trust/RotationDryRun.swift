@@ -81,6 +81,6 @@ struct RotationDryRun {
             return "\(stage): no workload would be cut off; checked \(asked) instances on this host and "
                 + "their peers\n"
         }
-        return problems.map { Table.visible("would be cut: \($0.subject): \($0.text)") + "\n" }.joined()
+        return problems.map { Table.sanitized("would be cut: \($0.subject): \($0.text)") + "\n" }.joined()
     }
 }

@@ -26,7 +26,7 @@ enum SignatureRenewal {
             let runner = try RunnerClient(paths),
             let bundle = try TrustFiles(paths)?.bundle
         else { return [] }
-        let key = try OperatorKey.own(paths)
+        let key = try OperatorKey.loadOrCreate(paths)
         var left: [String] = []
         var last = ""
         while case .tell(let place, let bytes) = next(after: last, runner) {
@@ -40,7 +40,7 @@ enum SignatureRenewal {
             {
                 continue
             }
-            guard let key, !isEnding(key.certificate), key.mayPlace(order.subject),
+            guard let key, !isEnding(key.certificate), key.isAuthorized(order.subject),
                 order.spec?.isOutline != true
             else {
                 if !isFormer {
@@ -58,12 +58,12 @@ enum SignatureRenewal {
     /// that can't participate continues without them.
     static func listen(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedDirectory(SignatureRenewal.state)) == nil,
-            DomainHosts.couldTakePart(directories.paths),
-            let runner = try? RunnerClient.started(directories.value),
-            let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
+            DomainHosts.canJoinDeployments(directories.paths),
+            let runner = try? RunnerClient.connectOrStart(directories.value),
+            let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilSynced()) != nil
         else { return }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
-        runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
+        runner.wait(deadline: deadline) { (try? hosts.allHosts().count) ?? 0 >= 2 }
     }
 
     /// Returns the operator keys that have signed deployment orders, but that neither their certificates nor any host attribute
@@ -73,7 +73,7 @@ enum SignatureRenewal {
             let runner = try RunnerClient(paths)
         else { return [] }
         var known = Set(hosts.flatMap(\.keyIDs))
-        if let own = try OperatorKey.own(paths) { known.insert(own.certificate.signingKey.keyID) }
+        if let own = try OperatorKey.loadOrCreate(paths) { known.insert(own.certificate.signingKey.keyID) }
         var strange: [[UInt8]] = []
         var last = ""
         while case .tell(let place, let bytes) = next(after: last, runner) {
@@ -102,7 +102,7 @@ enum SignatureRenewal {
 
     /// Signs the current policy again with this host's key, if the key that signed it is about to become invalid.
     static func signPolicyAgain(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws {
-        guard try HeldPolicy.all(paths).contains(where: { isEnding($0.certificate) }) else { return }
+        guard try StoredPolicies.all(paths).contains(where: { isEnding($0.certificate) }) else { return }
         _ = try PolicyRollout(try PolicyDraft(following: paths).signed(), paths, within: 10)
     }
 }

@@ -30,16 +30,16 @@ struct TrustInit: Command {
     func answer() throws -> CommandOutput {
         let root = RootDirectory(path: directory)
         try KeyFiles.makeDirectory(directory)
-        let secret = try KeyFiles.random()
+        let secret = try KeyFiles.randomKey()
         let key = SigningKeyPair(seed: secret)
         let now = KeyFiles.now()
         let contents = CertificateContents(
             kind: .root, trustDomain: domain, subject: nil, signingKey: key.publicKey,
             notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
-            serial: try KeyFiles.serial())
+            serial: try KeyFiles.randomSerial())
         let bundle = try TrustBundle(firstOf: domain, roots: [try contents.signed(by: key)])
         try KeyFiles.create(root.rootKeyFile, secret.withUnsafeBytes { Array($0) })
-        try KeyFiles.create(root.discoveryKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
+        try KeyFiles.create(root.discoveryKeyFile, try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         try KeyFiles.create(root.bundleFile, bundle.encoded)
         return CommandOutput(
             text: json

@@ -137,7 +137,7 @@ struct TrustInstall: Command {
             }
             let left = try SignatureRenewal.signAgain(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
-            return Table.visible(
+            return Table.sanitized(
                 "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it "
                     + "again before any host restarts"
             )
@@ -159,7 +159,7 @@ struct TrustInstall: Command {
     /// Returns the private key of the pending certificate request, or the issuer's existing key for a renewal.
     private func requestedKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes {
         for file in [paths.requestedKeyFile, paths.issuerKeyFile] where FileStatus(file) != nil {
-            return try KeyFiles.key(file)
+            return try KeyFiles.readKey(file)
         }
         throw CommandError(
             "this host has made no request for a certificate", fix: "run mesh trust request first")

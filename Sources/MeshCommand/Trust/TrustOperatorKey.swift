@@ -34,15 +34,16 @@ struct TrustOperatorKey: Command {
                 "there is no trust domain in \(paths.trustDirectory) yet",
                 fix: "see mesh invite and mesh join")
         }
-        let key = try OperatorKey.pair(paths)
+        let key = try OperatorKey.loadOrCreateKeyPair(paths)
         if let install {
             let bytes = try FileContent.read(install, atMost: Limits.certificateBytesMaximum + 1)
             guard let certificate = try? Certificate(canonical: bytes) else {
                 throw CommandError(
                     "\(install) isn't a certificate", fix: "create it with mesh trust sign --operator")
             }
-            let revoked = HeldPolicy.revokedKeyIDs(paths)
-            if let objection = OperatorKey.objection(certificate, key.publicKey, files.bundle, revoked) {
+            let revoked = StoredPolicies.revokedKeyIDs(paths)
+            if let objection = OperatorKey.invalidityReason(certificate, key.publicKey, files.bundle, revoked)
+            {
                 throw CommandError(
                     "cannot install \(install): \(objection)", fix: "create and sign a new request")
             }
@@ -50,7 +51,7 @@ struct TrustOperatorKey: Command {
             return said(certificate)
         }
         guard files.hasRootKey else {
-            try KeyFiles.create(out, KeyFiles.request(.placement, key, files.bundle, paths))
+            try KeyFiles.create(out, KeyFiles.certificateRequest(.placement, key, files.bundle, paths))
             let keyID = key.publicKey.keyID.hex
             return options.json
                 ? CommandOutput(text: "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n")
@@ -66,7 +67,7 @@ struct TrustOperatorKey: Command {
         let patterns = try names.map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: files.bundle.trustDomain)
         }
-        let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
+        let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let made = try OperatorKey.make(
             paths, files.bundle, by: root,
             for: patterns.isEmpty ? [.everything] : patterns, days: 365)

@@ -52,7 +52,7 @@ struct TrustPolicyKey: Command {
 
     /// Certifies the same key again, with the root on this host.
     static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
-        let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
+        let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(
             .policy, try PolicyKey.pair(paths).publicKey, of: files.bundle, by: root,
             on: files.issuer?.signingKey.keyID, days: 365)
@@ -69,7 +69,7 @@ struct TrustPolicyKey: Command {
         } else {
             return nil
         }
-        let key = SigningKeyPair(seed: try KeyFiles.key(path))
+        let key = SigningKeyPair(seed: try KeyFiles.readKey(path))
         guard files.bundle.roster.isActive(key.publicKey.keyID) else {
             throw CommandError(
                 "\(path) isn't a root of \(files.bundle.trustDomain)",
@@ -80,7 +80,7 @@ struct TrustPolicyKey: Command {
 
     private func ask(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> CommandOutput
     {
-        try KeyFiles.create(out, KeyFiles.request(.policy, key, bundle, paths))
+        try KeyFiles.create(out, KeyFiles.certificateRequest(.policy, key, bundle, paths))
         let keyID = key.publicKey.keyID.hex
         return CommandOutput(
             text: options.json
@@ -97,13 +97,13 @@ struct TrustPolicyKey: Command {
         guard FileStatus(paths.policyKeyFile) != nil else {
             throw CommandError("this host has no policy key", fix: "run mesh trust policy-key first")
         }
-        let key = SigningKeyPair(seed: try KeyFiles.key(paths.policyKeyFile))
+        let key = SigningKeyPair(seed: try KeyFiles.readKey(paths.policyKeyFile))
         let bytes = try FileContent.read(file, atMost: Limits.certificateBytesMaximum + 1)
         let certificate: Certificate
         do { certificate = try Certificate(canonical: bytes) } catch {
             throw CommandError("\(file) isn't a certificate: \(error)", fix: "create it with mesh trust sign")
         }
-        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        let revoked = StoredPolicies.revokedKeyIDs(paths)
         if let objection = PolicyKey.objection(certificate, key.publicKey, bundle, revoked) {
             throw CommandError("cannot install \(file): \(objection)", fix: "create and sign a new request")
         }

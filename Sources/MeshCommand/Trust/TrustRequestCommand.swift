@@ -30,10 +30,10 @@ struct TrustRequestCommand: Command {
         }
         try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
-            let key = try TrustRequestCommand.ownKey(paths) ?? KeyFiles.random()
+            let key = try TrustRequestCommand.ownKey(paths) ?? KeyFiles.randomKey()
             try KeyFiles.create(paths.requestedKeyFile, key.withUnsafeBytes { Array($0) })
         }
-        let key = SigningKeyPair(seed: try KeyFiles.key(paths.requestedKeyFile))
+        let key = SigningKeyPair(seed: try KeyFiles.readKey(paths.requestedKeyFile))
         let request = TrustRequest(host: name, issuerKey: key.publicKey)
         try KeyFiles.create(out, request.signed(by: key))
         let keyID = key.publicKey.keyID.hex
@@ -54,9 +54,9 @@ struct TrustRequestCommand: Command {
     private static func ownKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
         guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,
-            !HeldPolicy.revokedKeyIDs(paths).contains(issuer.signingKey.keyID)
+            !StoredPolicies.revokedKeyIDs(paths).contains(issuer.signingKey.keyID)
         else { return nil }
-        return try KeyFiles.key(paths.issuerKeyFile)
+        return try KeyFiles.readKey(paths.issuerKeyFile)
     }
 
     private static func hostName() -> String {

@@ -58,8 +58,8 @@ struct RotationOptions: ParsableArguments {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
         }
         // Certify this host's own keys again with the new root.
-        if let key = try OperatorKey.own(paths), isEnding(key.certificate) {
-            let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
+        if let key = try OperatorKey.loadOrCreate(paths), isEnding(key.certificate) {
+            let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
             _ = try OperatorKey.make(
                 paths, files.bundle, by: root, for: key.certificate.contents.names, days: 365)
         }
@@ -67,7 +67,7 @@ struct RotationOptions: ParsableArguments {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
         try SignatureRenewal.signAgain(paths, where: isEnding)
-        if try HeldPolicy.all(paths).contains(where: { isEnding($0.certificate) }),
+        if try StoredPolicies.all(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
             try TrustPolicyKey.certifyAgain(files, paths)
@@ -167,7 +167,7 @@ extension KeyFiles {
 
 extension RootDirectory {
     func key(_ file: String) throws(CommandError) -> SigningKeyPair {
-        SigningKeyPair(seed: try KeyFiles.key(file))
+        SigningKeyPair(seed: try KeyFiles.readKey(file))
     }
 
     /// Replaces the trust bundle. If `hosts` is given, also writes the bundle to that path, for installation on other hosts.

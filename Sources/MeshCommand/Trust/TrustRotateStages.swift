@@ -31,7 +31,7 @@ struct TrustRotateAdd: Command {
         if let answer = try options.rehearse("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
             return answer
         }
-        let secret = try KeyFiles.random()
+        let secret = try KeyFiles.randomKey()
         let key = SigningKeyPair(seed: secret)
         let now = KeyFiles.now()
         let following: TrustBundle
@@ -39,7 +39,7 @@ struct TrustRotateAdd: Command {
             let contents = CertificateContents(
                 kind: .root, trustDomain: bundle.trustDomain, subject: nil, signingKey: key.publicKey,
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
-                serial: try KeyFiles.serial())
+                serial: try KeyFiles.randomSerial())
             following = try bundle.successor(roots: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
@@ -111,7 +111,7 @@ struct TrustRotateSign: Command {
         let now = KeyFiles.now()
         contents.notBefore = now - Limits.certificateBackdating
         contents.notAfter = now + Limits.issuerLifetime
-        contents.serial = try KeyFiles.serial()
+        contents.serial = try KeyFiles.randomSerial()
         do {
             let certificate = try contents.signed(by: key)
             try KeyFiles.replace(options.paths.issuerCertificateFile, certificate.encoded)

@@ -36,7 +36,7 @@ struct TrustSign: Command {
     func answer() throws -> CommandOutput {
         let root = RootDirectory(path: directory)
         let bundle = try root.bundle()
-        let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
+        let key = SigningKeyPair(seed: try KeyFiles.readKey(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw CommandError(
                 "\(root.signingKeyFile) isn't a root key in use by the trust bundle \(root.bundleFile)",
@@ -53,14 +53,14 @@ struct TrustSign: Command {
         var contents = CertificateContents(
             kind: .issuer, trustDomain: bundle.trustDomain, subject: .host(spec.host),
             signingKey: spec.issuerKey, notBefore: now - Limits.certificateBackdating,
-            notAfter: now + .seconds(days * 86_400), serial: try KeyFiles.serial())
+            notAfter: now + .seconds(days * 86_400), serial: try KeyFiles.randomSerial())
         for name in names {
             contents.names.append(
                 try IdentityPattern(parsing: name, namespace: "default", trustDomain: bundle.trustDomain))
         }
         guard
             let discoveryKey = DiscoveryKey(
-                try KeyFiles.key(root.discoveryKeyFile).withUnsafeBytes { Array($0) })
+                try KeyFiles.readKey(root.discoveryKeyFile).withUnsafeBytes { Array($0) })
         else { throw CommandError("\(root.discoveryKeyFile) isn't a key", fix: "restore the directory") }
         let grant = TrustGrant(
             bundle: bundle, discoveryKey: discoveryKey, issuer: try contents.signed(by: key))

@@ -53,7 +53,7 @@ final class DomainUpgrade {
         let members = options.local ? [] : ((try? NodeQuery.hosts(paths)) ?? []).filter { !$0.isOwn }
         // Wait until the reachable hosts appear as alive, because a runner may have just restarted.
         _ = waitUntil(seconds: 10) {
-            let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(
+            let heard = ((try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? []).filter(\.isAlive).map(
                 \.hostStatus.host)
             return members.allSatisfy { !$0.isHere || heard.contains($0.name) }
         }
@@ -87,10 +87,10 @@ final class DomainUpgrade {
     func makePlans() throws {
         for host in hosts {
             var plan = JSON.null
-            try CommandError.at(host) { try ask(host, request) { plan = $0 } }
+            try CommandError.withHostPrefix(host) { try ask(host, request) { plan = $0 } }
             try print(host + ":")
             for line in plan["lines"].list { try print("  " + (line.text ?? "")) }
-            plans.append(plan.from(host))
+            plans.append(plan.taggedWithHost(host))
             staying += plan["stays"].integer ?? 0
             guard plan["current"].bool != true else { continue }
             due.append((host, plan["files"].list.compactMap { $0.text.flatMap(ReleaseFile.init) }))
@@ -131,7 +131,7 @@ final class DomainUpgrade {
         request.id = "\(WallTime.current())-\(getpid())"
         request.files = files
         request.takesLeaders = takesLeaders
-        return try CommandError.at(host) {
+        return try CommandError.withHostPrefix(host) {
             if !files.isEmpty { try ask(host, request.asking(.receive)) { _ in } }
             try ask(host, request.asking(.start)) { _ in }
             let end = try follow(host, request.asking(.follow))
@@ -178,12 +178,12 @@ final class DomainUpgrade {
             try link.send(.bytes(piece))
             if piece.isEmpty { unsent -= 1 }
         }
-        while case .bytes(let bytes) = try link.answer(within: request.step == .follow ? 20 : 120) {
+        while case .bytes(let bytes) = try link.receiveResponse(within: request.step == .follow ? 20 : 120) {
             try take(JSON(parsing: bytes) ?? .null)
         }
     }
 
     private func print(_ line: String) throws {
-        if !isQuiet { try StandardOutput.write(Array((Table.visible(line) + "\n").utf8)) }
+        if !isQuiet { try StandardOutput.write(Array((Table.sanitized(line) + "\n").utf8)) }
     }
 }

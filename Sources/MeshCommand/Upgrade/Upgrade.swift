@@ -60,11 +60,11 @@ struct Upgrade: Command {
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()
-        let pins: String = PinnedOrders.notes(options.directories.paths).map { Table.visible($0) + "\n" }
+        let pins: String = PinnedOrders.notes(options.directories.paths).map { Table.sanitized($0) + "\n" }
             .joined()
         if !plan { try upgrade.carryOut() }
         return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isWhole ? 0 : 1,
-            warning: pins + upgrade.notes.map { Table.visible("mesh: \($0)") + "\n" }.joined())
+            warning: pins + upgrade.notes.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 }

@@ -55,7 +55,7 @@ extension ProgramTarget {
                 (slot: $0, host: host)
             }
         }
-        let version: UInt64? = try view.domain?.view().specs[workload]?.version
+        let version: UInt64? = try view.domain?.placerSnapshot().specs[workload]?.version
         func rank(_ place: (slot: Slot, host: DomainHosts.Host)) -> (Int, Slot, Int) {
             let isNewest: Bool = place.host.hostStatus.assignments[place.slot]?.version == version
             return (place.host.isAlive ? 0 : 1, place.slot, isNewest ? 0 : 1)
@@ -79,8 +79,8 @@ extension ProgramTarget {
                 MeshNames.replacingUnderscores(InstanceName(name).workload)),
             let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
-            let domain = DomainHosts.running(paths), domain.mayOperate(workload),
-            let view = try? domain.view()
+            let domain = DomainHosts.connectIfRunning(paths), domain.mayOperate(workload),
+            let view = try? domain.placerSnapshot()
         else { return false }
         let newest: [PlacedInstance] = view.newestInstances(of: workload)
         let own: [Slot] = view.hostStatus.assignments.keys.filter { $0.workload == workload }

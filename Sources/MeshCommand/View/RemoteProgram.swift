@@ -26,7 +26,7 @@ struct RemoteProgram {
     ) throws -> Never {
         if !target.reportsReads { given?.warnOfLoss(on: target.host) }
         let offer: InputOffer? = target.reportsReads ? given : nil
-        let status = try CommandError.at(target.host) {
+        let status = try CommandError.withHostPrefix(target.host) {
             let socket = try HostSocket(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
             let connection = try socket.dial(
@@ -43,17 +43,17 @@ struct RemoteProgram {
             try link.send(.query(HostQuery(kind: kind, name: target.workload, details: details).encoded))
             var program = RemoteProgram(
                 link: link, terminal: terminal,
-                signals: TakenSignals.descriptor(
-                    TakenSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
+                signals: InterceptedSignals.descriptor(
+                    InterceptedSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
                 hasInput: isInteractive || offer != nil, offer: offer)
             return try program.relay()
         }
-        OrderedRun.end(.program(waitStatus: status))
+        ExecSession.exitLikeProgram(.program(waitStatus: status))
     }
 
     private mutating func relay() throws -> Int32 {
-        terminal?.begin()
-        defer { terminal?.end() }
+        terminal?.enterRawMode()
+        defer { terminal?.restoreMode() }
         var misses = 0
         while true {
             let wantsInput: Bool = hasInput && credit > 0 && offer?.offered == nil
@@ -64,7 +64,7 @@ struct RemoteProgram {
                 guard misses < RemoteProgram.missesMaximum else { throw CommandError.silence }
             }
             if polled[0].isReady {
-                if let status = try take(try link.answerBytes(within: HostLink.silenceSeconds)) {
+                if let status = try take(try link.receiveBytesResponse(within: HostLink.silenceSeconds)) {
                     return status
                 }
             }
@@ -84,7 +84,7 @@ struct RemoteProgram {
         case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
         case .taken?: credit += 1
         case .read?:
-            offer?.accept()
+            offer?.consumeOfferedBytes()
             offer = nil
         case .end?: return Int32(ProgramFrame.number(0, in: frame))
         default: break
@@ -110,9 +110,9 @@ struct RemoteProgram {
         var signal = mesh_signal()
         while mesh_read_signal(signals, &signal) == 0 {
             if signal.number != SIGWINCH {
-                try? link.send(.bytes(ProgramFrame.signal.with(numbers: [UInt16(clamping: signal.number)])))
+                try? link.send(.bytes(ProgramFrame.signal.frame(numbers: [UInt16(clamping: signal.number)])))
             } else if let size = terminal?.size {
-                try? link.send(.bytes(ProgramFrame.size.with(numbers: [size.ws_row, size.ws_col])))
+                try? link.send(.bytes(ProgramFrame.size.frame(numbers: [size.ws_row, size.ws_col])))
             }
         }
     }

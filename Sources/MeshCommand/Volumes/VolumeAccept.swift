@@ -31,8 +31,10 @@ struct VolumeAccept: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let domain = try DomainHosts.needed(options.directories.value)
-        if let host, let split = try domain.split(of: volume) { return try end(split, on: host, domain) }
+        let domain = try DomainHosts.connectOrStart(options.directories.value)
+        if let host, let split = try domain.homeConflict(of: volume) {
+            return try end(split, on: host, domain)
+        }
         let own = DomainHosts(own: domain.runner)
         let hosts: DomainHosts = (try? own.group(withVolume: volume)) == nil ? domain : own
         let group: VolumeGroup = try hosts.group(withVolume: volume)
@@ -42,7 +44,7 @@ struct VolumeAccept: Command {
                     + "\(volume) has only one home host, which isn't \(host)",
                 fix: "use mesh volume move to move it")
         }
-        guard let held = try HeldVolume(among: group.volumes, home: group.home, hosts) else {
+        guard let held = try BlockedVolume(among: group.volumes, home: group.home, hosts) else {
             throw CommandError(
                 "no volume of \(group.title) is blocked on a reachable host "
                     + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")

@@ -46,7 +46,9 @@ struct VolumeBackup: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         if !ManagedVolume.all(in: paths).contains(where: { $0.title == self.volume }),
-            let home = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(self.volume) })?.home,
+            let home = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+                $0.volumes.contains(self.volume)
+            })?.home,
             !home.isEmpty, home != ImageHost.ownName(paths)
         {
             throw CommandError("the data of \(self.volume) is on \(home)", fix: "run this command on \(home)")
@@ -65,12 +67,12 @@ struct VolumeBackup: Command {
         if try !pack(volume, from: moment, into: file), doubt.isEmpty {
             doubt = "some files changed during the backup"
         }
-        let size: String = Amount.bytes(FileStatus(file)?.size)
+        let size: String = HumanReadable.bytes(FileStatus(file)?.size)
         var outcome = VolumeOutcome(
             volume, OutcomeText("backed up to \(file), \(size)", json: "is in \(file), \(size)"))
         if !doubt.isEmpty {
             outcome.warning =
-                Table.visible(
+                Table.sanitized(
                     "mesh: a database may not start from this backup: \(doubt); stop the programs that "
                         + "write to the volume first"
                 )
@@ -82,7 +84,7 @@ struct VolumeBackup: Command {
 
     private func backUp(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         let own = ImageHost.ownName(paths)
-        let group = try VolumeGroup.known(paths).first {
+        let group = try VolumeGroup.localAndDomainGroups(paths).first {
             $0.volumes.contains(volume.title) && ($0.home.isEmpty || $0.home == own)
         }
         guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
@@ -117,7 +119,7 @@ struct VolumeBackup: Command {
         }
         guard Durable.sync(draft), Durable.rename(draft, to: file) else {
             defer { unlink(draft) }
-            throw DiskSpace.failure(file)
+            throw DiskSpace.writeError(file)
         }
         return run.hasSucceeded
     }

@@ -35,14 +35,14 @@ struct VolumeBackups: Command {
             return CommandOutput(text: "\(JSON.list(rows))\n")
         }
         guard !backups.all.isEmpty else {
-            return CommandOutput(text: Table.visible("\(subject) has no backups") + "\n")
+            return CommandOutput(text: Table.sanitized("\(subject) has no backups") + "\n")
         }
         var table = Table(["ID", "TIME", ">AGE", "VOLUMES"])
         for backup in backups.all {
             table.add([
                 backup.id.prefix(8) + (newest.contains(backup) ? " *" : ""),
                 WallTime.rfc3339(seconds: backup.seconds),
-                Amount.duration(seconds: max(0, WallTime.currentSeconds() - backup.seconds)),
+                HumanReadable.duration(seconds: max(0, WallTime.currentSeconds() - backup.seconds)),
                 backup.volumes.joined(separator: ", "),
             ])
         }

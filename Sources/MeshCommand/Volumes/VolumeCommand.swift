@@ -31,7 +31,7 @@ struct VolumeOutcome {
         let text =
             json
             ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome.json)]).adding(facts))"
-            : "\(volume.title): \(Table.visible(outcome.text))"
+            : "\(volume.title): \(Table.sanitized(outcome.text))"
         return CommandOutput(text: text + "\n", warning: warning)
     }
 }

@@ -18,7 +18,7 @@ struct VolumeCopy: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let hosts = try DomainHosts.needed(options.directories.value)
+        let hosts = try DomainHosts.connectOrStart(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         guard group.copies > 1 else {
             throw CommandError(
@@ -29,7 +29,9 @@ struct VolumeCopy: Command {
             throw CommandError(
                 "no other host can keep a copy of \(group.title)'s data", fix: "add a host with mesh invite")
         }
-        let link = try CommandError.at(group.home) { try HostLink(to: group.home, options.directories.paths) }
+        let link = try CommandError.withHostPrefix(group.home) {
+            try HostLink(to: group.home, options.directories.paths)
+        }
         guard
             case .renewed(let holders, _, let pause) = try link.renew(group.volumes[0], to: "", isLast: false)
         else { throw HostMessage.unexpected }
@@ -42,7 +44,7 @@ struct VolumeCopy: Command {
             "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
             + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
         return CommandOutput(
-            text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
+            text: (options.json ? "\(facts)" : Table.sanitized(text)) + "\n",
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)
     }
 
@@ -55,11 +57,11 @@ struct VolumeCopy: Command {
             return nil
         }
         do {
-            try HostLink(to: host, options.directories.paths).ask(.prepare(volume: group.volumes[0]))
+            try HostLink(to: host, options.directories.paths).request(.prepare(volume: group.volumes[0]))
             return nil
         } catch {
             let risk: String = "\(host) has the copy, but may be unable to start \(group.title)"
-            return Table.visible("mesh: \(risk): \(CommandError(error))") + "\n"
+            return Table.sanitized("mesh: \(risk): \(CommandError(error))") + "\n"
         }
     }
 }

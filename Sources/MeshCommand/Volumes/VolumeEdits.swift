@@ -81,7 +81,7 @@ struct VolumeEdits: Command {
         try edits.overwrite(with: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
-            result.warning += Table.visible("mesh: \(CommandError(what, fix: fix))") + "\n"
+            result.warning += Table.sanitized("mesh: \(CommandError(what, fix: fix))") + "\n"
             result.exitCode = 1
         }
         return result
@@ -129,7 +129,7 @@ struct VolumeEdits: Command {
         }
         guard !files.isEmpty else {
             let text: String = "\(bind.directory) has no \(discard ? "refused" : "pending") edits"
-            return CommandOutput(text: Table.visible(text) + "\n")
+            return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])
         for (path, state) in files { table.add([BindPaths.spelling(bind.paths(of: [path])), state]) }

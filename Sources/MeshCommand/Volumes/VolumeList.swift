@@ -35,9 +35,9 @@ struct VolumeList: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
-        let warning = OrphanedChanges.sweep(paths).map { Table.visible("mesh: \($0)") + "\n" }.joined()
-        let domain = DomainHosts.ofVolumes(paths)
-        let hosts = try domain?.all() ?? []
+        let warning = OrphanedChanges.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
+        let domain = DomainHosts.connectIfSynced(paths)
+        let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.groups() ?? []
         let own = ImageHost.ownName(paths) ?? ""
         // Read this host's volume records directly, because they are newer than its host status.
@@ -68,10 +68,10 @@ struct VolumeList: Command {
             let trouble = isCopied ? record?.trouble ?? "" : ""
             let group = groups.first { $0.volumes.contains(row.volume) && $0.home == row.host }
             let takeover = try group.flatMap { try TakeoverReport($0, domain) }
-            let ages = copies.map { "\($0.host) (\($0.record.age) old)" }.joined(separator: ", ")
+            let ages = copies.map { "\($0.host) (\($0.record.ageText) old)" }.joined(separator: ", ")
             table.add(
                 [
-                    row.volume, Amount.bytes(row.bytes),
+                    row.volume, HumanReadable.bytes(row.bytes),
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : [])
@@ -82,7 +82,7 @@ struct VolumeList: Command {
                 ManagedVolume.advice(onAside: row.volume) ?? "",
             ]
             where !note.isEmpty {
-                notes += Table.visible("\(row.volume): \(note)") + "\n"
+                notes += Table.sanitized("\(row.volume): \(note)") + "\n"
             }
             let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
                 .adding(["path": binds[row.volume].map(JSON.text) ?? .null])
@@ -96,7 +96,7 @@ struct VolumeList: Command {
             text: rows.isEmpty
                 ? "No volumes are stored here.\n"
                 : table.text + notes
-                    + MovedBinds.lines(of: nil, paths).map { Table.visible($0) + "\n" }.joined(),
+                    + MovedBinds.lines(of: nil, paths).map { Table.sanitized($0) + "\n" }.joined(),
             warning: warning)
     }
 
@@ -104,7 +104,7 @@ struct VolumeList: Command {
         _ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ copies: [VolumeRecord], own: String
     ) throws -> [Row] {
         let paths = options.directories.paths
-        let kept = try RunnerClient(paths)?.list() ?? []
+        let kept = try RunnerClient(paths)?.listInstances() ?? []
         var rows = ManagedVolume.all(in: paths).map { volume in
             let run = try? UserNamespaceRun.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
             return Row(

@@ -24,12 +24,13 @@ struct VolumeMove: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        let hosts = try DomainHosts.needed(options.directories.value)
+        let hosts = try DomainHosts.connectOrStart(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
         var outcome: OutcomeText = OutcomeText("already on \(host)", json: "is on \(host) already")
         if hosts.scope == .domain, group.home != host {
-            guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
+            guard group.candidates(among: try hosts.allHosts()).contains(host), hostStatus.duty == .open
+            else {
                 throw CommandError(
                     "cannot move \(group.title) to \(host): \(try group.objection(to: hostStatus, hosts))",
                     fix: "choose another host")
@@ -45,6 +46,6 @@ struct VolumeMove: Command {
             "host": .text(host), "done": .bool(true), "outcome": .text(outcome.json),
         ])
         return CommandOutput(
-            text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome.text)")) + "\n")
+            text: (options.json ? "\(facts)" : Table.sanitized("\(group.title): \(outcome.text)")) + "\n")
     }
 }

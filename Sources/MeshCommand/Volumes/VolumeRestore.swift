@@ -57,7 +57,7 @@ struct VolumeRestore: Command {
             text: done.restored.map { VolumeOutcome($0.volume, $0.outcome).answer(json: options.json).text }
                 .joined(),
             exitCode: done.isInEffect ? 0 : 1,
-            warning: done.remarks.map { Table.visible("mesh: \($0)") + "\n" }.joined())
+            warning: done.remarks.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 
     private func choice() throws -> BackupRules.Choice {

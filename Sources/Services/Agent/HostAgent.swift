@@ -117,7 +117,7 @@ final class HostAgent {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             for descriptor in descriptors + jobs.values.map(\.pidfd) { close(descriptor) }
             watch = nil
-            caller.enterJob()
+            caller.prepareForkedJob()
             do { try body() } catch {
                 HostAgent.log(subject, error)
                 return 1
@@ -162,12 +162,12 @@ final class HostAgent {
         let paths: MeshPaths = paths
         let ownName = ImageHost.ownName(paths)
         // Look the domain up only once, because if it appeared between two lookups, the snapshots of its groups would seem unused.
-        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.ofVolumes(paths)
+        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
         let groups: [VolumeGroup] = try VolumeGroup.local(paths) + (domain?.groups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // Exit if there is no work, because the agent's queries would keep an idle runner alive.
-        if !hasSites, DomainHosts.running(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
+        if !hasSites, DomainHosts.connectIfRunning(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
         let view: VolumeView? = try domain?.volumeView()
@@ -177,10 +177,10 @@ final class HostAgent {
         // The job's key includes a hash of the orders and assignments, so a change skips the delay between
         // runs.
         var hasher = Hasher()
-        hasher.combine(try domain.placed().works.map(\.version))
+        hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
         start("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            if let domain = DomainHosts.ofVolumes(paths) { try FrozenOrders.disarm(domain) }
+            if let domain = DomainHosts.connectIfSynced(paths) { try FrozenOrders.disarm(domain) }
             try FrozenOrders.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: ownName, paths) }

@@ -57,7 +57,7 @@ package struct DockerAPI {
 
     /// Returns the response to a request, or nil if the response was already streamed to `connection`.
     func respond(to request: DockerRequest, _ connection: Int32) -> HTTPResponse? {
-        guard request.isReading else {
+        guard request.isReadOnlyMethod else {
             return DockerAPI.failure(
                 .forbidden,
                 "mesh's Docker API is read-only; use mesh apply, mesh restart or mesh exec on a host")

@@ -33,15 +33,15 @@ struct DockerProject {
     func containers(needsDomain: Bool = true) throws -> [DockerContainer]? {
         guard let runner = try RunnerClient(paths) else { return nil }
         var found: [Slot: DockerContainer] = [:]
-        for kept in try runner.list() where kept.workload.namespace == namespace {
+        for kept in try runner.listInstances() where kept.workload.namespace == namespace {
             found[kept.slot] = ownContainer(kept)
         }
-        var works = try DomainHosts(own: runner).placed().works
+        var works = try DomainHosts(own: runner).placedWorkloads().works
         var ownHost: String?
         if let domain = try DomainHosts(runner) {
-            let list = try domain.placed()
+            let list = try domain.placedWorkloads()
             ownHost = list.host
-            let hosts = try domain.all()
+            let hosts = try domain.allHosts()
             guard list.isHeard || !needsDomain else { return nil }
             works += list.works
             for host in hosts where host.isAlive && host.hostStatus.host != list.host {
@@ -149,7 +149,7 @@ struct DockerProject {
         }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
         if container.since == 0 { container.since = container.created }
-        guard let spec = order?.spec ?? WorkloadSpec.kept(name, in: paths),
+        guard let spec = order?.spec ?? WorkloadSpec.stored(name, in: paths),
             let config = spec.readConfiguration()
         else {
             return container

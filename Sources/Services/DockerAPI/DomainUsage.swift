@@ -40,7 +40,7 @@ struct DomainUsage {
         var view = try DomainView(HostSelection(), .current())
         return .list(
             try view.gatherOthers(HostQuery(kind: .top)).flatMap { host, report in
-                report["instances"].list.map { $0.from(host) }
+                report["instances"].list.map { $0.taggedWithHost(host) }
             })
     }
 

@@ -34,7 +34,7 @@ package struct DomainImages {
             try? HostStatus(canonical: $0.hostStatus).host
         }
         // Include hosts that were declared off but are connected again, because one may be the only host with an imported image.
-        let returned: [String] = (try? DomainHosts.ofVolumes(paths)?.volumeView().returnedHosts) ?? []
+        let returned: [String] = (try? DomainHosts.connectIfSynced(paths)?.volumeView().returnedHosts) ?? []
         hosts = (living + returned).filter { $0 != own }
         guard !hosts.isEmpty else { return nil }
         self.digest = digest
@@ -116,8 +116,8 @@ package struct HostCall {
         let listener = try HostCall.listen(path)
         launch = try ForwardLaunch(as: name, calling: [port], in: paths)
         do throws(CommandError) {
-            try launch.awaitRelay()
-            try launch.give(OpenedPort(port, listener: listener), calledBy: "mesh")
+            try launch.waitUntilReady()
+            try launch.sendListener(OpenedPort(port, listener: listener), calledBy: "mesh")
         } catch {
             end()
             throw error
@@ -125,7 +125,7 @@ package struct HostCall {
     }
 
     func end() {
-        launch.end()
+        launch.stop()
         unlink(path)
     }
 
@@ -154,7 +154,7 @@ package struct HostCall {
         flock(file, LOCK_EX)
         guard FileStatus(location) == nil else { return }
         try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)
-        guard FileHash.of(file) == hash else {
+        guard FileHash.hexDigest(file) == hash else {
             unlink(draft)
             throw CommandError(
                 "digest mismatch for blob \(hash.prefix(12))", fix: "try again")
@@ -199,7 +199,7 @@ package struct HostCall {
         while true {
             guard piece.count <= left, FileBytes.write(piece, to: file) else {
                 throw errno == ENOSPC || errno == EDQUOT
-                    ? WriteFailure.full("the image")
+                    ? WriteFailure.diskFull("the image")
                     : CommandError("cannot save the image: \(errorText(errno))", fix: "")
             }
             left -= piece.count

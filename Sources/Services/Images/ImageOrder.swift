@@ -57,7 +57,7 @@ extension ImageStore {
 
     /// Returns the image's registry origin from the stored orders, which have it even on hosts that got the image from another host.
     package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
-        StoredOrders.versions(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
+        StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.fullName]
         }.first
     }

@@ -79,7 +79,7 @@ extension ImageStore {
 
     /// Returns an image's health check. Only the first host reads it from the image's source; other hosts find it in the orders.
     ///
-    /// - Parameter versions: see `StoredOrders.versions`.
+    /// - Parameter versions: see `StoredOrders.currentAndPreviousSpecs`.
     package func healthCheck(ofImage digest: String, named name: ImageName, among versions: [WorkloadSpec])
         -> HealthCheck?
     {

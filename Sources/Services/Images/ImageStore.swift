@@ -189,7 +189,7 @@ package struct ImageStore {
             for other; do "$mesh" \(TreeLinks.subcommand) "$draft" "$other"; done
             sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
-        let mesh = ProgramSearch.own("mesh") ?? "mesh"
+        let mesh = ProgramSearch.findMeshProgram("mesh") ?? "mesh"
         let run = try UserNamespaceRun.unpack(
             script,
             [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
@@ -203,8 +203,8 @@ package struct ImageStore {
         }
         _ = try? UserNamespaceRun.removeTrees([draft])
         let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
-        if UserNamespaceRun.lacksRoom(for: blobs, at: paths.imagesDirectory) {
-            throw WriteFailure.full(image.title)
+        if UserNamespaceRun.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
+            throw WriteFailure.diskFull(image.title)
         }
         throw CommandError(
             "cannot unpack \(image.title): \(ImageToolErrors.lastOutput(run.errorOutput))",

@@ -11,7 +11,7 @@ package enum ImageToolErrors {
             .filter { !$0.contains("://") }.joined(separator: " ")
         let registry = source.registry ?? "the source"
         func has(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
-        if has("no space left", "disk quota exceeded") { return WriteFailure.full(source.title) }
+        if has("no space left", "disk quota exceeded") { return WriteFailure.diskFull(source.title) }
         if has("no image found in manifest list", "no image found in image index") {
             return CommandError(
                 "there is no \(source.title) for this host's architecture",

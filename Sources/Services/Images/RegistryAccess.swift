@@ -96,7 +96,7 @@ package struct RegistryAccess {
         try? change { entries in
             guard !entries.isEmpty else { return }
             // Check the lock before reading the orders, so that the orders of an apply that has just finished are seen.
-            let lock: CopiedFile? = try? CopiedFile(paths.registryAccessLockFile, O_RDONLY)
+            let lock: SnapshotFile? = try? SnapshotFile(paths.registryAccessLockFile, O_RDONLY)
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =
                 isSuspended ? removed.flatMap(\.imageNames).map(RegistryAccess.key) : Array(entries.keys)
@@ -105,7 +105,7 @@ package struct RegistryAccess {
     }
 
     private func change(_ body: (inout [String: [String: String]]) -> Void) throws(CommandError) {
-        guard let lock = try? CopiedFile(paths.imagesDirectory, O_RDONLY) else {
+        guard let lock = try? SnapshotFile(paths.imagesDirectory, O_RDONLY) else {
             throw WriteFailure.unwritable(paths.registryAccessFile)
         }
         flock(lock.descriptor, LOCK_EX)

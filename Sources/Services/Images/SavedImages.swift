@@ -55,7 +55,7 @@ package struct SavedImages {
         var buffer = [UInt8](repeating: 0, count: 1 << 20)
         while file >= 0, case let count = read(STDIN_FILENO, &buffer, buffer.count), count > 0 {
             guard FileBytes.write(Array(buffer[..<count]), to: file) else {
-                throw WriteFailure.full("standard input")
+                throw WriteFailure.diskFull("standard input")
             }
         }
     }

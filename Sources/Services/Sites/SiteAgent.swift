@@ -97,7 +97,7 @@ package final class SiteAgent {
         orderFiles = Set(plan.routes.map { paths.orderFile(PlacementOrder.key(of: $0.workload), $0.scope) })
             .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
-        host.status.hasKeys = HostPeer.own(paths)?.mayRunEverything ?? true
+        host.status.hasKeys = HostPeer.local(paths)?.mayRunEverything ?? true
         let keys = FileBytes.names(in: paths.ordersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
@@ -118,7 +118,7 @@ package final class SiteAgent {
         // The other reachable hosts, or nil if their statuses haven't been received yet.
         var others: [HostStatus]? = []
         if !self.plan.digest(.domain).isEmpty {
-            let all = try DomainHosts(runner)?.all() ?? []
+            let all = try DomainHosts(runner)?.allHosts() ?? []
             others =
                 all.isEmpty
                 ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)

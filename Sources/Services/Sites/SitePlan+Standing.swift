@@ -12,7 +12,7 @@ import Workloads
 extension SitePlan {
     init(_ runner: RunnerClient) throws {
         let (routes, isWanted) = try SitePlan.standing(runner)
-        let own = HostPeer.own(runner.paths)
+        let own = HostPeer.local(runner.paths)
         self.init(routes) { own?.mayRun([$0.description]) ?? true }
         self.isWanted = isWanted
     }
@@ -22,7 +22,7 @@ extension SitePlan {
         var routes = [Route]()
         var isWanted = false
         for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
-            for work in try hosts.placed().works where !work.placement.sites.isEmpty {
+            for work in try hosts.placedWorkloads().works where !work.placement.sites.isEmpty {
                 routes += Route.all(of: work.workload, work.placement, in: hosts.scope)
                 if try !isWanted && (work.shouldRun || hosts.order(of: work.workload)?.isPause == true) {
                     isWanted = true

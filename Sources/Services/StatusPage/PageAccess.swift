@@ -36,7 +36,7 @@ package struct PageAccess {
     }
 
     private static func secret() throws(CommandError) -> String {
-        try KeyFiles.random().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
+        try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
     /// Grants access if `text` is the current one-time login token, and replaces the token. Returns nil otherwise.

@@ -62,7 +62,7 @@ enum PageReport {
             let findings: [Finding] = VolumeChecks.protections(paths)
             let facts = JSON.object([
                 "findings": .list(findings.map(\.json)),
-                "forecast": .list(try ForecastReport(paths).rows.map(\.json)),
+                "forecast": .list(try HostLossReport(paths).rows.map(\.json)),
             ])
             answer.text = "\(facts)\n"
         case .history(let workload):

@@ -41,7 +41,7 @@ package struct PageSite {
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
             return (isVisit && request.path.count == 1 ? access.redeem(first) : nil) ?? PageSite.refusal
         }
-        guard request.isReading else { return .text(.notAllowed, "the page is read-only; use GET") }
+        guard request.isReadOnlyMethod else { return .text(.notAllowed, "the page is read-only; use GET") }
         func file(_ type: String, _ text: String) -> HTTPResponse {
             HTTPResponse(type: "text/\(type); charset=utf-8", body: Array(text.utf8))
         }

@@ -59,7 +59,7 @@ package struct ManagedVolume {
     package func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
-                let spec = WorkloadSpec.kept(workload.workload, in: paths),
+                let spec = WorkloadSpec.stored(workload.workload, in: paths),
                 let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
                     .configuration
             else { return false }
@@ -69,7 +69,7 @@ package struct ManagedVolume {
 
     package func refuseRunning(_ directories: MeshDirectories) throws(CommandError) {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return }
-        let running = users(try runner.list(), in: directories.paths).filter { $0.process != 0 }.map(
+        let running = users(try runner.listInstances(), in: directories.paths).filter { $0.process != 0 }.map(
             \.workload.description)
         guard running.isEmpty else {
             throw CommandError(

@@ -51,7 +51,7 @@ package enum UnnamedMount: Hashable {
     }
 }
 
-extension ForecastReport {
+extension HostLossReport {
     package init(_ paths: MeshPaths) throws {
         try self.init(paths) { spec in
             spec.decodedConfiguration.map { UnnamedMount.all(of: $0, spec, paths).map(\.wording) } ?? []

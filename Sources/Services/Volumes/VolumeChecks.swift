@@ -11,7 +11,7 @@ import Workloads
 
 package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
+        let hostStatuses = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(\.hostStatus)
         return volumesAside(hostStatuses, paths) + held(paths) + paused(paths) + homes(paths)
             + returnedHosts(paths)
             + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
@@ -19,9 +19,9 @@ package enum VolumeChecks {
 
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
     package static func protections(_ paths: MeshPaths) -> [Finding] {
-        let hosts: [ViewedHost] = (try? DomainHosts.ofVolumes(paths)?.all()) ?? []
+        let hosts: [ViewedHost] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
         let own = ImageHost.ownName(paths)
-        return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
+        return ((try? VolumeGroup.localAndDomainGroups(paths)) ?? []).flatMap { group -> [Finding] in
             func recordAtHome(of volume: String) -> VolumeRecord? {
                 group.home.isEmpty || group.home == own
                     ? VolumeRecords(paths: paths).record(of: volume)
@@ -37,7 +37,7 @@ package enum VolumeChecks {
     /// Reports volumes with several home hosts, and protected volumes with none, which a rollback in release 0.3.0 could cause.
     private static func homes(_ paths: MeshPaths) -> [Finding] {
         let works: [PlacedWorkloadList.PlacedWorkload] =
-            (try? DomainHosts.ofVolumes(paths)?.placed().works) ?? []
+            (try? DomainHosts.connectIfSynced(paths)?.placedWorkloads().works) ?? []
         let homeless: [PlacedWorkloadList.PlacedWorkload] = works.filter {
             $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
@@ -54,7 +54,7 @@ package enum VolumeChecks {
     }
 
     private static func returnedHosts(_ paths: MeshPaths) -> [Finding] {
-        ((try? DomainHosts.ofVolumes(paths)?.volumeView().returnedHosts) ?? []).map {
+        ((try? DomainHosts.connectIfSynced(paths)?.volumeView().returnedHosts) ?? []).map {
             .note(
                 "volumes",
                 "\($0) was declared off and is connected again, but its volumes and workloads are ignored",
@@ -66,14 +66,16 @@ package enum VolumeChecks {
     /// because a move pauses them for seconds.
     private static func paused(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
-        return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
-            ((try? hosts.placed().works) ?? []).filter { !$0.shouldRun }.compactMap { work -> Finding? in
+        return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
+            hosts in
+            ((try? hosts.placedWorkloads().works) ?? []).filter { !$0.shouldRun }.compactMap {
+                work -> Finding? in
                 guard let order = try? hosts.acceptedOrder(.order(work.workload)), order.isPause else {
                     return nil
                 }
                 let seconds: Int = max(0, WallTime.currentSeconds() - Int(order.issuedAt.seconds))
                 let text: String =
-                    "\(work.workload) was stopped \(Amount.duration(seconds: seconds)) ago for a restore, move or eject"
+                    "\(work.workload) was stopped \(HumanReadable.duration(seconds: seconds)) ago for a restore, move or eject"
                 let fix: String = "if that command was interrupted, run it again"
                 return seconds < 60 ? .note("volumes", text, fix: fix) : .bad("volumes", text, fix: fix)
             }
@@ -82,9 +84,10 @@ package enum VolumeChecks {
 
     private static func held(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
-        return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
+        return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
+            hosts in
             ((try? hosts.groups()) ?? []).compactMap { group -> Finding? in
-                guard let held = try? HeldVolume(among: group.volumes, home: group.home, hosts) else {
+                guard let held = try? BlockedVolume(among: group.volumes, home: group.home, hosts) else {
                     return nil
                 }
                 return .bad(
@@ -121,7 +124,8 @@ package enum VolumeChecks {
     }
 
     private static func takeover(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
-        guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.ofVolumes(paths)) else {
+        guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.connectIfSynced(paths))
+        else {
             return []
         }
         let text = "\(group.title): \(report.text)"
@@ -134,7 +138,7 @@ package enum VolumeChecks {
         }
         let ages: [String] = held.map {
             "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which is not responding"), "
-                + "\($0.record.age) old"
+                + "\($0.record.ageText) old"
                 + ($0.record.trouble.isEmpty ? "" : ", and unusable")
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
@@ -167,7 +171,8 @@ package enum VolumeChecks {
         let state = (record(group.volumes[0])?.backups ?? .init()).counting(for: settings)
         func ago(_ time: UInt64) -> String {
             time == 0
-                ? "never" : Amount.duration(seconds: max(0, WallTime.currentSeconds() - Int(time))) + " ago"
+                ? "never"
+                : HumanReadable.duration(seconds: max(0, WallTime.currentSeconds() - Int(time))) + " ago"
         }
         let text =
             "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"

@@ -36,7 +36,7 @@ final class CopyScene {
             return message
         }
 
-        func answer(within seconds: Int) throws -> HostMessage {
+        func receiveResponse(within seconds: Int) throws -> HostMessage {
             try HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
         }
     }

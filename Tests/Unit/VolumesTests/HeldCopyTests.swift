@@ -120,9 +120,11 @@ struct HeldCopyTests {
     func progress() {
         var progress = TransferProgress("sent to b", at: 0)
         #expect(progress.add(1, at: 1_999) == nil)
-        #expect(progress.add(2, at: 2_000) == "mesh: \(Amount.bytes(3)) sent to b\n")
+        #expect(progress.add(2, at: 2_000) == "mesh: \(HumanReadable.bytes(3)) sent to b\n")
         progress.expected = 9
-        #expect(progress.add(1, at: 100_000) == "mesh: \(Amount.bytes(4)) of \(Amount.bytes(9)) sent to b\n")
+        #expect(
+            progress.add(1, at: 100_000)
+                == "mesh: \(HumanReadable.bytes(4)) of \(HumanReadable.bytes(9)) sent to b\n")
         let told = [119_999, 120_000, 1_000_000, 1_059_999, 1_060_000].map { progress.add(0, at: $0) != nil }
         #expect(told == [false, true, true, false, true])
     }
@@ -200,7 +202,7 @@ struct HeldCopyTests {
                 try link.send(index.encoded())
                 guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
                 for file in files {
-                    let content = try CopiedFile(SnapshotStore.file(file[0], in: directory), O_RDONLY)
+                    let content = try SnapshotFile(SnapshotStore.file(file[0], in: directory), O_RDONLY)
                     for block in file.dropFirst() {
                         let size = SnapshotIndex.blockBytes
                         try link.send(try content.read(size, at: Int(block) * size))

@@ -49,7 +49,7 @@ private final class Cluster {
     func write(_ pages: ClosedRange<Int>, filled: Int = 100) throws {
         for position in pages.map({ $0 * PostgresLog.pageBytes }) {
             let head = [UInt8](repeating: 1, count: 8) + withUnsafeBytes(of: position) { Array($0) }
-            let file = try CopiedFile(segment(position / Cluster.segmentBytes), O_RDWR | O_CREAT)
+            let file = try SnapshotFile(segment(position / Cluster.segmentBytes), O_RDWR | O_CREAT)
             try file.resize(Cluster.segmentBytes)
             try file.write(head + [UInt8](repeating: 9, count: filled), at: position % Cluster.segmentBytes)
         }

@@ -302,7 +302,7 @@ struct ScanRootTests {
             try DirectoryWatch.mounts(of: [path], in: MountTable.parse(Array((disk + more).utf8)))
         }
         for path in ["/srv/share", "/srv/share/data", "/srv"] {
-            #expect(throws: DirectoryWatch.Obstacle.self) { try mounts(path) }
+            #expect(throws: DirectoryWatch.WatchError.self) { try mounts(path) }
         }
         let inside = "3 1 8:2 / /srv/shared/inside rw - xfs /dev/sdb rw\n"
         #expect(try mounts("/srv/shared") != mounts("/srv/shared", inside))

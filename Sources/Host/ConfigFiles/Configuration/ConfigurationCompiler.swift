@@ -38,7 +38,7 @@ package struct ConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
-        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = ConfigurationCompiler(trustDomain: trustDomain)
             let configuration = compiler.configuration(bytes)
             guard let configuration, compiler.problems.isEmpty else {
@@ -61,7 +61,7 @@ package struct ConfigurationCompiler {
                 throw ConfigurationProblem(
                     line: root.line,
                     "the file must contain a mapping, but contains "
-                        + "\(root.isNull ? "no value" : root.spelling)",
+                        + "\(root.isNull ? "no value" : root.errorDescription)",
                     fix: "start with \"mesh: 1\", then one key per line")
             }
             return try configuration(pairs, line: root.line)
@@ -84,15 +84,15 @@ package struct ConfigurationCompiler {
                 line: key.line, "alerts apply to the whole domain, not to a workload",
                 fix: ConfigurationCompiler.alertsAdvice)
         }
-        var values = try keyed(
+        var values = try valuesByKey(
             pairs, known: ConfigurationKey.all.map(\.name), what: "a config file")
         try ConfigurationCompiler.checkSchema(pairs.first, line: line)
         named = Set(values.keys)
         values["mesh"] = nil
         if let value = values.removeValue(forKey: "namespace") {
-            read { () throws(ConfigurationProblem) in
+            collectingProblem { () throws(ConfigurationProblem) in
                 let text = try ConfigurationCompiler.text(value, "namespace")
-                return try value.checked { () throws(ConfigurationError) in
+                return try value.withErrorLine { () throws(ConfigurationError) in
                     try ConfigurationGrammar.namespace(text)
                 }
             }.map { namespace = $0 }
@@ -103,9 +103,9 @@ package struct ConfigurationCompiler {
             return nil
         }
         let own = namespace
-        let workload = read { () throws(ConfigurationProblem) in
+        let workload = collectingProblem { () throws(ConfigurationProblem) in
             let name = try ConfigurationCompiler.text(named, "workload")
-            return try named.checked { () throws(ConfigurationError) in
+            return try named.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.workload(namespace: own, name: name)
             }
         }
@@ -115,7 +115,7 @@ package struct ConfigurationCompiler {
         }
         var configuration = WorkloadConfiguration(workload: stand)
         for key in ConfigurationKey.all {
-            if let value = values[key.name] { fill(&configuration, key, value) }
+            if let value = values[key.name] { applyKey(&configuration, key, value) }
         }
         if !self.named.contains("ready"), configuration.programs.contains(where: { $0.readiness != nil }) {
             configuration.readiness = .programs
@@ -147,12 +147,12 @@ package struct ConfigurationCompiler {
         }
         guard case .text("1", _) = first.value.content else {
             throw ConfigurationProblem(
-                line: first.value.line, "unknown schema version mesh: \(first.value.spelling)",
+                line: first.value.line, "unknown schema version mesh: \(first.value.errorDescription)",
                 fix: "write \"mesh: 1\", or use a newer mesh")
         }
     }
 
-    private mutating func fill(
+    private mutating func applyKey(
         _ configuration: inout WorkloadConfiguration, _ key: ConfigurationKey, _ value: YAMLValue
     ) {
         let names = NameResolutionContext(namespace: namespace, trustDomain: trustDomain)
@@ -167,22 +167,24 @@ package struct ConfigurationCompiler {
                 configuration.image.entrypoint = words
             }
         case .text:
-            let text = read { () throws(ConfigurationProblem) -> String in
+            let text = collectingProblem { () throws(ConfigurationProblem) -> String in
                 let text = try ConfigurationCompiler.text(value, key.name)
-                try value.checked { () throws(ConfigurationError) in
+                try value.withErrorLine { () throws(ConfigurationError) in
                     try key.read(text, names, &configuration)
                 }
                 return text
             }
             lines[key.name] = [value.line]
-            if let what = text.flatMap({ ShellText.variable(in: $0) ?? SavedText.oddity(in: $0) }) {
+            if let what = text.flatMap({
+                ShellSyntaxDetector.variable(in: $0) ?? TextFileNormalizer.unusualCharacter(in: $0)
+            }) {
                 notes.append(
                     ConfigurationProblem(
                         line: value.line, "\(key.name) contains \(what), which isn't expanded",
                         fix: "use a literal value"))
             }
         case .health:
-            read { () throws(ConfigurationProblem) in
+            collectingProblem { () throws(ConfigurationProblem) in
                 if key.name == "ready" {
                     let word = value.text?.lowercased()
                     configuration.readiness =
@@ -195,19 +197,19 @@ package struct ConfigurationCompiler {
                 }
             }
         case .programs:
-            for (name, program) in programs(value) {
-                read { () throws(ConfigurationProblem) in
+            for (name, program) in programEntries(value) {
+                collectingProblem { () throws(ConfigurationProblem) in
                     configuration.programs.append(try ConfigurationCompiler.program(name, program))
                 }
                 lines[key.name, default: []].append(name.line)
             }
         case .pairs:
-            let texts = read { () throws(ConfigurationProblem) in
+            let texts = collectingProblem { () throws(ConfigurationProblem) in
                 try ConfigurationCompiler.pairs(value, key.name)
             }
             for (text, line) in texts ?? [] {
-                read { () throws(ConfigurationProblem) in
-                    try YAMLValue(content: .text(text, isPlain: false), line: line).checked {
+                collectingProblem { () throws(ConfigurationProblem) in
+                    try YAMLValue(content: .text(text, isPlain: false), line: line).withErrorLine {
                         () throws(ConfigurationError) in try key.read(text, names, &configuration)
                     }
                 }
@@ -215,7 +217,7 @@ package struct ConfigurationCompiler {
             }
         case .texts, .ports, .callers, .publications, .sites, .channels:
             for item in ConfigurationCompiler.combined(items(value, key), of: key) {
-                let entry: Void? = read { () throws(ConfigurationProblem) in
+                let entry: Void? = collectingProblem { () throws(ConfigurationProblem) in
                     try ConfigurationCompiler.add(item, of: key, names, to: &configuration)
                 }
                 if entry != nil { lines[key.name, default: []].append(item.line) }
@@ -236,37 +238,41 @@ package struct ConfigurationCompiler {
     ) throws(ConfigurationProblem) {
         switch (key.form, item.content) {
         case (.ports, .mapping(let pairs)):
-            if let range = try portRange(pairs) {
-                return try item.checked { () throws(ConfigurationError) in
+            if let range = try portRangeString(pairs) {
+                return try item.withErrorLine { () throws(ConfigurationError) in
                     try key.read(range, names, &configuration)
                 }
             }
-            let (port, target, http) = try servicePort(pairs, line: item.line)
+            let (port, target, http) = try parseServesEntry(pairs, line: item.line)
             configuration.serves.append(port)
             if let http { configuration.httpPorts[port] = http }
             for (key, value) in pairs where try text(key, "a key") == "balance" {
                 let choice: String = try text(value, "balance")
-                try value.checked { () throws(ConfigurationError) in
+                try value.withErrorLine { () throws(ConfigurationError) in
                     try configuration.setBalancing(choice, of: port)
                 }
             }
             if let target, target != port.port { configuration.targets[port] = target }
         case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
-            configuration.accepts.append(try accept(pairs, line: item.line, names))
+            configuration.accepts.append(try parseAcceptsEntry(pairs, line: item.line, names))
         case (.channels, .mapping(let pairs)):
-            let text = try channels(pairs, key, line: item.line)
-            try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
+            let text = try channelsString(pairs, key, line: item.line)
+            try item.withErrorLine { () throws(ConfigurationError) in
+                try key.read(text, names, &configuration)
+            }
         case (.sites, .mapping(let pairs)):
-            let text = try site(pairs)
-            try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
+            let text = try siteString(pairs)
+            try item.withErrorLine { () throws(ConfigurationError) in
+                try key.read(text, names, &configuration)
+            }
         case (.publications, .mapping(let pairs)):
-            let text = try publication(pairs, line: item.line)
-            try item.checked { () throws(ConfigurationError) in
+            let text = try publicationString(pairs, line: item.line)
+            try item.withErrorLine { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         default:
             let text = try text(item, key.name)
-            try item.checked { () throws(ConfigurationError) in
+            try item.withErrorLine { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         }
@@ -275,7 +281,7 @@ package struct ConfigurationCompiler {
     package static let alertsAdvice =
         "move them to a separate file with only \"mesh: 1\" and alerts:, and run mesh apply on it"
 
-    package static func content(
+    package static func readFile(
         _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
     ) throws(ConfigurationFailure) -> [UInt8] {
         do throws(CommandError) {
@@ -295,7 +301,7 @@ package struct ConfigurationCompiler {
 extension ConfigurationCompiler {
     /// Records the problem and returns nil if `body` fails.
     @discardableResult
-    private mutating func read<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
+    private mutating func collectingProblem<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
         do {
             return try body()
         } catch {
@@ -326,26 +332,26 @@ extension ConfigurationCompiler {
     }
 
     /// Returns the entries of `programs`, which is a mapping or a list of mappings.
-    private mutating func programs(_ value: YAMLValue) -> [(key: YAMLValue, value: YAMLValue)] {
+    private mutating func programEntries(_ value: YAMLValue) -> [(key: YAMLValue, value: YAMLValue)] {
         switch value.content {
         case .mapping(let pairs): return pairs
-        case .list(let items): return items.flatMap { programs($0) }
+        case .list(let items): return items.flatMap { programEntries($0) }
         case .text:
             problems.append(
                 ConfigurationProblem(
-                    line: value.line, "programs must map names to programs, but is \(value.spelling)",
+                    line: value.line, "programs must map names to programs, but is \(value.errorDescription)",
                     fix: "write {worker: [python3, worker.py]}"))
             return []
         }
     }
 
     /// Returns the values of the known keys, and records a problem for each unknown key.
-    private mutating func keyed(
+    private mutating func valuesByKey(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         var values: [String: YAMLValue] = [:]
         for pair in pairs {
-            read { () throws(ConfigurationProblem) in
+            collectingProblem { () throws(ConfigurationProblem) in
                 try ConfigurationCompiler.uniqueKeys([pair], known: known, what: what)
             }.map { values.merge($0) { first, _ in first } }
         }
@@ -364,13 +370,13 @@ extension ConfigurationCompiler {
         guard case .list(let items) = value.content else {
             problems.append(
                 ConfigurationProblem(
-                    line: value.line, "\(key) is \(value.spelling), not a list",
+                    line: value.line, "\(key) is \(value.errorDescription), not a list",
                     fix: "write \(key): [nginx, -c, /etc/nginx/web.conf]"))
             return []
         }
         var words: [(word: String, line: Int)] = []
         for item in items {
-            read { () throws(ConfigurationProblem) in
+            collectingProblem { () throws(ConfigurationProblem) in
                 let word = try ConfigurationCompiler.text(
                     item, key, allowsEmpty: !words.isEmpty || key == "entrypoint")
                 guard !word.utf8.contains(0) else {
@@ -381,7 +387,9 @@ extension ConfigurationCompiler {
             }.map { words.append(($0, item.line)) }
         }
         // Don't warn about shell syntax in an image's `command`, whose words are arguments to the entrypoint, often a shell.
-        if key == "entrypoint" || !named.contains("image") { notes += ShellText.notes(command: words) }
+        if key == "entrypoint" || !named.contains("image") {
+            notes += ShellSyntaxDetector.warnings(command: words)
+        }
         return words.map(\.word)
     }
 }

@@ -6,7 +6,7 @@ import Workloads
 extension ConfigurationCompiler {
     /// Parses a `serves` entry such as `{port: 8080, protocol: tcp}`. The port may also be written `8080/tcp`, and `to` gives the
     /// program's own port.
-    static func servicePort(
+    static func parseServesEntry(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, http: HTTPProtocol?) {
         var values = try uniqueKeys(
@@ -14,7 +14,8 @@ extension ConfigurationCompiler {
         var target: UInt16?
         if let led = values.removeValue(forKey: "to") {
             let number = try self.text(led, "to")
-            target = try led.checked { () throws(ConfigurationError) in try ConfigurationGrammar.port(number)
+            target = try led.withErrorLine { () throws(ConfigurationError) in
+                try ConfigurationGrammar.port(number)
             }
         }
         guard let port = values.removeValue(forKey: "port") else {
@@ -22,11 +23,12 @@ extension ConfigurationCompiler {
                 line: line, "an entry of serves has no port", fix: "write {port: 8080, protocol: tcp}")
         }
         let text = try text(port, "port")
-        let parsed = try port.checked { () throws(ConfigurationError) in try ServicePort(parsing: text) }
+        let parsed = try port.withErrorLine { () throws(ConfigurationError) in try ServicePort(parsing: text)
+        }
         guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target, nil) }
         let name = try self.text(named, "protocol")
         let http = HTTPProtocol(rawValue: name.lowercased())
-        let flowProtocol = try named.checked { () throws(ConfigurationError) in
+        let flowProtocol = try named.withErrorLine { () throws(ConfigurationError) in
             http != nil ? .tcp : try ConfigurationGrammar.flowProtocol(name)
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
@@ -39,7 +41,7 @@ extension ConfigurationCompiler {
 
     /// Converts an entry such as `{port: 50000-50100, protocol: udp}` to its string form. Returns nil unless the entry is a plain
     /// port range.
-    static func portRange(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
+    static func portRangeString(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
         -> String?
     {
         let values = try uniqueKeys(
@@ -52,7 +54,7 @@ extension ConfigurationCompiler {
     }
 
     /// Converts an entry such as `{channels: orders.*, to: billing}` to its string form.
-    static func channels(
+    static func channelsString(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int
     ) throws(ConfigurationProblem) -> String {
         let end = key.name == "publishes" ? "to" : "from"
@@ -67,7 +69,7 @@ extension ConfigurationCompiler {
     }
 
     /// Converts a `publish` entry such as `{port: 443, to: 8443, from: [192.0.2.0/24], proxy: v2}` to the equivalent string form.
-    static func publication(
+    static func publicationString(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> String {
         let known = ["port", "to", "protocol", "address", "from", "proxy", "accept-proxy", "own-host"]
@@ -99,7 +101,9 @@ extension ConfigurationCompiler {
     }
 
     /// Converts a site entry such as `{name: [example.com, www.example.com], port: 8080}` to the equivalent string form.
-    static func site(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem) -> String {
+    static func siteString(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
+        -> String
+    {
         var fields: [(key: String, text: String)] = []
         for (name, value) in pairs {
             let key = try text(name, "site")
@@ -111,7 +115,7 @@ extension ConfigurationCompiler {
     }
 
     /// Parses an `accepts` entry such as `{from: client, ports: [8080], requests: ["GET /items/*"]}`.
-    static func accept(
+    static func parseAcceptsEntry(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: NameResolutionContext
     ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
         var values = try uniqueKeys(pairs, known: ["from", "ports", "requests"], what: "an entry of accepts")
@@ -123,7 +127,7 @@ extension ConfigurationCompiler {
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
         let text = try text(from, "from")
         return WorkloadConfiguration.Accept(
-            from: try from.checked { () throws(ConfigurationError) in
+            from: try from.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.pattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)
             },
@@ -137,14 +141,14 @@ extension ConfigurationCompiler {
         for item in items {
             guard let rule = item.text, !item.isNull else {
                 throw ConfigurationProblem(
-                    line: item.line, "requests contains \(item.spelling)",
+                    line: item.line, "requests contains \(item.errorDescription)",
                     fix: "write each rule as a string, such as \"GET /items/*\"")
             }
             // Each rule is checked by itself first, so that an error names its line.
-            _ = try item.checked { () throws(ConfigurationError) in try RequestRule(parsing: rule) }
+            _ = try item.withErrorLine { () throws(ConfigurationError) in try RequestRule(parsing: rule) }
             texts.append(rule)
         }
-        return try value.checked { () throws(ConfigurationError) in try RequestRule.list(texts) }
+        return try value.withErrorLine { () throws(ConfigurationError) in try RequestRule.list(texts) }
     }
 
     /// Parses a list of ports, or a single port.
@@ -158,7 +162,7 @@ extension ConfigurationCompiler {
         }
         var ports: [UInt16] = []
         for item in items {
-            let port = try number(item)
+            let port = try parsePort(item)
             guard !ports.contains(port) else {
                 throw ConfigurationProblem(
                     line: item.line, "ports lists \(port) twice", fix: "keep one of them")
@@ -185,7 +189,7 @@ extension ConfigurationCompiler {
                         ?? Spelling.foreign[word].flatMap { known.contains($0) ? $0 : nil }
                 }
                 throw ConfigurationProblem(
-                    line: key.line, "\(what) has no key \(key.spelling)",
+                    line: key.line, "\(what) has no key \(key.errorDescription)",
                     fix: near.map { "did you mean \"\($0)\"?" } ?? "use \(known.joined(separator: ", "))")
             }
             guard values.updateValue(value, forKey: name) == nil else {
@@ -201,8 +205,8 @@ extension ConfigurationCompiler {
     ) throws(ConfigurationProblem) -> String {
         guard case .text(let text, let isPlain) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) must be a string, not \(value.spelling)",
-                fix: value.pair.map { name, value in
+                line: value.line, "\(key) must be a string, not \(value.errorDescription)",
+                fix: value.nameAndValue.map { name, value in
                     let joint = ConfigurationKey.named(key)?.entrySeparator ?? ":"
                     return "write \(name)\(joint)\(value), without a space"
                 } ?? "write a single value")
@@ -219,21 +223,22 @@ extension ConfigurationCompiler {
         return text
     }
 
-    package static func number(_ value: YAMLValue) throws(ConfigurationProblem) -> UInt16 {
+    package static func parsePort(_ value: YAMLValue) throws(ConfigurationProblem) -> UInt16 {
         let text = try text(value, "a port")
-        return try value.checked { () throws(ConfigurationError) in try ConfigurationGrammar.port(text) }
+        return try value.withErrorLine { () throws(ConfigurationError) in try ConfigurationGrammar.port(text)
+        }
     }
 }
 
 extension YAMLValue {
     /// Whether the value is a mapping such as `client: 8080`, where the string `client:8080` was meant.
     var isNameAndPort: Bool {
-        guard let (name, port) = pair, UInt16(port) != nil else { return false }
+        guard let (name, port) = nameAndValue, UInt16(port) != nil else { return false }
         return Spelling.nearest(to: name, among: ["from", "ports"]) == nil
     }
 
     /// The name and the port of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil if the mapping has other entries.
-    fileprivate var pair: (String, String)? {
+    fileprivate var nameAndValue: (String, String)? {
         guard case .mapping(let pairs) = content else { return nil }
         let texts = pairs.compactMap { pair in
             pair.key.text.flatMap { key in pair.value.text.map { (key, $0) } }
@@ -246,16 +251,16 @@ extension YAMLValue {
     }
 
     /// Runs `body`, and converts a parse error into a problem at this value's line.
-    package func checked<T>(
+    package func withErrorLine<T>(
         _ body: () throws(ConfigurationError) -> T
     ) throws(ConfigurationProblem) -> T {
         do {
             return try body()
         } catch {
             var fix = error.fix
-            if let variable = text.flatMap(ShellText.variable) {
+            if let variable = text.flatMap(ShellSyntaxDetector.variable) {
                 fix = "use a literal value, because \(variable) isn't expanded here"
-            } else if let oddity = text.flatMap(SavedText.oddity) {
+            } else if let oddity = text.flatMap(TextFileNormalizer.unusualCharacter) {
                 fix = "replace \(oddity) with its ASCII equivalent"
             }
             throw ConfigurationProblem(line: line, error.what, fix: fix)

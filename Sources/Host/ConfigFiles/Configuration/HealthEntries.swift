@@ -16,13 +16,13 @@ extension ConfigurationCompiler {
         switch value.content {
         case .text:
             let text = try text(value, "health")
-            return try value.checked { () throws(ConfigurationError) in
+            return try value.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.healthCheck(text)
             }
         case .list(let items):
             var words: [String] = []
             for item in items { words.append(try text(item, "health", allowsEmpty: !words.isEmpty)) }
-            return try value.checked { () throws(ConfigurationError) in
+            return try value.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.healthCheck(words: words)
             }
         case .mapping(let pairs): return try healthCheck(pairs, line: value.line)
@@ -57,7 +57,7 @@ extension ConfigurationCompiler {
         ) throws(ConfigurationProblem) {
             guard let value = values[name] else { return }
             let text = try text(value, name)
-            check[keyPath: place] = try value.checked { () throws(ConfigurationError) in
+            check[keyPath: place] = try value.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.duration(text)
             }
         }

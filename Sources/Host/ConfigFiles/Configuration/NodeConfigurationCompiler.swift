@@ -18,7 +18,7 @@ package struct NodeConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String
     ) throws(ConfigurationFailure) -> NodeConfiguration {
-        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = NodeConfigurationCompiler()
             var configuration = NodeConfiguration()
             do throws(ConfigurationProblem) {
@@ -41,7 +41,7 @@ package struct NodeConfigurationCompiler {
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
                 line: root.line,
-                "the file must contain a mapping, but contains \(root.isNull ? "no value" : root.spelling)",
+                "the file must contain a mapping, but contains \(root.isNull ? "no value" : root.errorDescription)",
                 fix: "start with \"mesh: 1\", then one key per line")
         }
         let values = try ConfigurationCompiler.uniqueKeys(
@@ -67,7 +67,7 @@ package struct NodeConfigurationCompiler {
                         fix: "remove some entries")
                 }
                 let text = try ConfigurationCompiler.text(item, key.name)
-                parsed.append(try item.checked { () throws(ConfigurationError) in try key.read(text) })
+                parsed.append(try item.withErrorLine { () throws(ConfigurationError) in try key.read(text) })
             } catch {
                 problems.append(error)
             }

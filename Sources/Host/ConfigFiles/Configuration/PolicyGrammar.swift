@@ -49,13 +49,13 @@ package enum PolicyGrammar {
         _ value: YAMLValue, _ key: String, trustDomain: String?
     ) throws(ConfigurationProblem) -> IdentityPattern {
         let text = try ConfigurationCompiler.text(value, key)
-        return try value.checked { () throws(ConfigurationError) in
+        return try value.withErrorLine { () throws(ConfigurationError) in
             try pattern(text, trustDomain: trustDomain)
         }
     }
 
     /// Parses the subject of a revocation. `kind` is `identity`, `instance`, `issuer` or `serial`.
-    package static func revoked(
+    package static func revocationSubject(
         _ kind: String, _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> PolicyRevocation.Subject {
         switch kind {
@@ -90,7 +90,7 @@ package enum PolicyGrammar {
     }
 
     /// Runs `body`, and converts a parse error into a command error with the usage exit code.
-    package static func stated<Value>(
+    package static func withUsageError<Value>(
         _ body: () throws(ConfigurationError) -> Value
     ) throws(CommandError) -> Value {
         do throws(ConfigurationError) { return try body() } catch {
@@ -122,7 +122,7 @@ extension PolicyGrammar {
     ) throws(ConfigurationProblem) -> [YAMLValue] {
         guard case .list(let items) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) is \(value.spelling), not a list",
+                line: value.line, "\(key) is \(value.errorDescription), not a list",
                 fix: "write \(key): [\(example)], or \(key): [] for none")
         }
         guard items.count <= maximum else {
@@ -151,7 +151,7 @@ extension PolicyGrammar {
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
-                line: value.line, "\(what) must be a mapping, but is \(value.spelling)",
+                line: value.line, "\(what) must be a mapping, but is \(value.errorDescription)",
                 fix: "write \(example)")
         }
         return try ConfigurationCompiler.uniqueKeys(pairs, known: known, what: what)
@@ -162,7 +162,7 @@ extension PolicyGrammar {
         let text = try ConfigurationCompiler.text(value, key)
         guard let seconds = WallTime.seconds(rfc3339: text), seconds >= 0 else {
             throw ConfigurationProblem(
-                line: value.line, "\(key) is \(value.spelling), which is not a valid time",
+                line: value.line, "\(key) is \(value.errorDescription), which is not a valid time",
                 fix: "write it in UTC, such as 2026-01-31T12:00:00Z")
         }
         return WallTime(seconds: Int64(seconds))

@@ -10,7 +10,7 @@ extension ConfigurationCompiler {
         _ name: YAMLValue, _ value: YAMLValue
     ) throws(ConfigurationProblem) -> WorkloadProgram {
         let label = try text(name, "programs")
-        let checked = try name.checked { () throws(ConfigurationError) in
+        let checked = try name.withErrorLine { () throws(ConfigurationError) in
             try ConfigurationGrammar.programName(label)
         }
         guard case .mapping(let pairs) = value.content else {
@@ -27,10 +27,10 @@ extension ConfigurationCompiler {
         var program = WorkloadProgram(name: checked, command: [])
         if let given = values["command"] { program.command = try command(given, of: checked) }
         try readImage(values, of: value, into: &program)
-        for item in values["needs"].map(texts) ?? [] {
+        for item in values["needs"].map(listItems) ?? [] {
             let text = try text(item, "needs")
             program.needs.append(
-                try item.checked { () throws(ConfigurationError) in
+                try item.withErrorLine { () throws(ConfigurationError) in
                     try WorkloadProgram.ProgramDependency(parsing: text)
                 })
         }
@@ -41,7 +41,7 @@ extension ConfigurationCompiler {
         }
         if let value = values["restart"] {
             let word = try text(value, "restart")
-            program.restart = try value.checked { () throws(ConfigurationError) in
+            program.restart = try value.withErrorLine { () throws(ConfigurationError) in
                 try ConfigurationGrammar.restartPolicy(word)
             }
         }
@@ -55,7 +55,7 @@ extension ConfigurationCompiler {
     }
 
     /// Returns the entries of a list, or a single value as a list of one.
-    private static func texts(_ value: YAMLValue) -> [YAMLValue] {
+    private static func listItems(_ value: YAMLValue) -> [YAMLValue] {
         if case .list(let items) = value.content { items } else { [value] }
     }
 
@@ -73,9 +73,9 @@ extension ConfigurationCompiler {
                     line: value.line, "\(name) requires the program to have its own image",
                     fix: "add image: NAME to the program, or remove \(name)")
             }
-            for item in texts(value) {
+            for item in listItems(value) {
                 let text = try text(item, name, allowsEmpty: name == "entrypoint")
-                try item.checked { () throws(ConfigurationError) in try key.read(text, names, &own) }
+                try item.withErrorLine { () throws(ConfigurationError) in try key.read(text, names, &own) }
             }
         }
         result.image = own.image

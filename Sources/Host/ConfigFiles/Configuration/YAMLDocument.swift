@@ -7,7 +7,7 @@
 //   expand to a huge one), tags (which change a string's type), and multiple documents.
 //
 //   Anchors must be rejected before they can do harm. Yams shares the target of an alias, so composing
-//   is cheap, but hashing a mapping's keys isn't. `refuseBombs` therefore counts possible anchors and aliases
+//   is cheap, but hashing a mapping's keys isn't. `rejectAliasBombs` therefore counts possible anchors and aliases
 //   before Yams sees the text: eight anchors and 32 aliases expand to at most 4⁸ nodes.
 //   Anchors below that limit are rejected after parsing, with their line number.
 //
@@ -49,7 +49,7 @@ package final class YAMLValue {
     }
 
     /// A description of the value for error messages: its kind, or the first 80 characters of a string.
-    package var spelling: String {
+    package var errorDescription: String {
         switch content {
         case .text where isNull: "nothing"
         case .text(let text, _): "\"\(text.prefix(80))\""
@@ -72,9 +72,9 @@ package enum YAMLDocument {
                 line: 1, "the file is larger than \(maximum) bytes", fix: "shorten it"
             )
         }
-        let bytes = try SavedText.utf8(bytes)
+        let bytes = try TextFileNormalizer.utf8(bytes)
         let text = try validText(bytes)
-        try refuseBombs(bytes)
+        try rejectAliasBombs(bytes)
         do {
             // Keep the parser alive, because it owns the anchors that the nodes reference weakly.
             let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
@@ -83,7 +83,7 @@ package enum YAMLDocument {
                     throw ConfigurationProblem(
                         line: 1, "the file is empty", fix: "start with \"\(beginning)\"")
                 }
-                return try value(root, within: 1, depth: 0)
+                return try convertNode(root, within: 1, depth: 0)
             }
         } catch let problem as ConfigurationProblem {
             throw problem
@@ -118,7 +118,7 @@ package enum YAMLDocument {
         1 + bytes[..<min(index, bytes.count)].count { $0 == UInt8(ascii: "\n") }
     }
 
-    private static func refuseBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+    private static func rejectAliasBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
         var anchors = 0
         var aliases = 0
         for index in bytes.indices.dropLast() {
@@ -134,7 +134,7 @@ package enum YAMLDocument {
         }
     }
 
-    private static func value(
+    private static func convertNode(
         _ node: Node, within line: Int, depth: Int
     ) throws(ConfigurationProblem) -> YAMLValue {
         let line = node.mark?.line ?? line
@@ -147,22 +147,22 @@ package enum YAMLDocument {
         }
         switch node {
         case .scalar(let scalar):
-            try refuseTag(node, "str", line)
+            try rejectExplicitTag(node, "str", line)
             let isPlain = scalar.style == .plain
             // Trim non-ASCII spaces from an unquoted string, because YAML trims only U+0020.
-            let text = isPlain ? SavedText.trimmed(scalar.string) : scalar.string
+            let text = isPlain ? TextFileNormalizer.trimmed(scalar.string) : scalar.string
             return YAMLValue(content: .text(text, isPlain: isPlain), line: line)
         case .sequence(let sequence):
-            try refuseTag(node, "seq", line)
+            try rejectExplicitTag(node, "seq", line)
             var values: [YAMLValue] = []
-            for item in sequence { values.append(try value(item, within: line, depth: depth + 1)) }
+            for item in sequence { values.append(try convertNode(item, within: line, depth: depth + 1)) }
             return YAMLValue(content: .list(values), line: line)
         case .mapping(let mapping):
-            try refuseTag(node, "map", line)
+            try rejectExplicitTag(node, "map", line)
             var pairs: [(key: YAMLValue, value: YAMLValue)] = []
             for (key, item) in mapping {
-                let key = try value(key, within: line, depth: depth + 1)
-                pairs.append((key, try value(item, within: key.line, depth: depth + 1)))
+                let key = try convertNode(key, within: line, depth: depth + 1)
+                pairs.append((key, try convertNode(item, within: key.line, depth: depth + 1)))
             }
             return YAMLValue(content: .mapping(pairs), line: line)
         case .alias:
@@ -171,7 +171,9 @@ package enum YAMLDocument {
         }
     }
 
-    private static func refuseTag(_ node: Node, _ wanted: String, _ line: Int) throws(ConfigurationProblem) {
+    private static func rejectExplicitTag(_ node: Node, _ wanted: String, _ line: Int)
+        throws(ConfigurationProblem)
+    {
         let name = node.tag.description
         guard name == "tag:yaml.org,2002:\(wanted)" else {
             throw ConfigurationProblem(line: line, "tags (\(name)) aren't supported", fix: "remove the tag")

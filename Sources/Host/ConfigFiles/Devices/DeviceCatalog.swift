@@ -40,7 +40,7 @@ package struct DeviceCatalog {
         var chosen: [Int: [String]] = [:]
         for text in names {
             let found = devices(called: text)
-            guard !found.isEmpty else { return DeviceEdits(failure: absence(of: text)) }
+            guard !found.isEmpty else { return DeviceEdits(failure: notFoundMessage(of: text)) }
             for (name, file) in found { chosen[file, default: []].append(name) }
         }
         for (index, names) in chosen.sorted(by: { $0.key < $1.key }) {
@@ -83,7 +83,7 @@ package struct DeviceCatalog {
         }
     }
 
-    private func absence(of text: String) -> String {
+    private func notFoundMessage(of text: String) -> String {
         let known = Set(files.flatMap { file in file.content.names.map { "\(file.content.kind)=\($0)" } })
         let fix =
             if let problem = problems.first {
@@ -110,12 +110,12 @@ package struct DeviceCatalog {
             let names = [parts[1].prefix { $0 != "." }, "0", "1", "2", "3", "4"].map {
                 "\(parts[0]).so.\($0)"
             }
-            return names.first { $0 != source.name && isSame("\(source.directory)/\($0)", mount.source) }
+            return names.first { $0 != source.name && isSameFile("\(source.directory)/\($0)", mount.source) }
                 .map { DeviceEdits.Mount(target.name, at: "\(target.directory)/\($0)") }
         }
     }
 
-    private static func isSame(_ one: String, _ other: String) -> Bool {
+    private static func isSameFile(_ one: String, _ other: String) -> Bool {
         var first = stat()
         var second = stat()
         return stat(one, &first) == 0 && stat(other, &second) == 0

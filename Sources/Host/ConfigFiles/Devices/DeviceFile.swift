@@ -27,7 +27,7 @@ struct DeviceFile {
         self.kind = kind
         common = root["containerEdits"]
         for device in root.items("devices") {
-            devices.append((try device.required("name"), device["containerEdits"]))
+            devices.append((try device.requiredText("name"), device["containerEdits"]))
         }
     }
 
@@ -99,7 +99,7 @@ extension YAMLValue {
 
     fileprivate func texts(_ key: String) -> [String] { items(key).compactMap(\.text) }
 
-    fileprivate func required(_ key: String) throws(ConfigurationProblem) -> String {
+    fileprivate func requiredText(_ key: String) throws(ConfigurationProblem) -> String {
         guard let text = self[key]?.text else {
             throw ConfigurationProblem(line: line, "the entry has no \(key)", fix: "add it")
         }
@@ -107,7 +107,7 @@ extension YAMLValue {
     }
 
     fileprivate func path(_ key: String) throws(ConfigurationProblem) -> String {
-        let text = try required(key)
+        let text = try requiredText(key)
         guard let path = try? ConfigurationGrammar.volumeTarget(text) else {
             throw ConfigurationProblem(
                 line: line, "\(key) \"\(text)\" is not a valid absolute path",

@@ -48,10 +48,10 @@ package final class HostCalls {
         socket = try HostSocket(calling: hosts, paths)
     }
 
-    deinit { for host in open { end(host) } }
+    deinit { for host in hostsWithOpenCalls { closeCall(host) } }
 
     /// The hosts whose calls are still open.
-    package var open: [String] { Array(calls.keys) }
+    package var hostsWithOpenCalls: [String] { Array(calls.keys) }
 
     package func start(_ query: HostQuery, at host: String) {
         guard let (own, theirs) = try? FramedStream.pair() else { return }
@@ -66,8 +66,8 @@ package final class HostCalls {
         for host in hosts { start(query(host), at: host) }
         var answers: [String: JSON] = [:]
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 20_000
-        while !open.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
-            for case (let host, .bytes(let bytes)) in events(of: open) {
+        while !hostsWithOpenCalls.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
+            for case (let host, .bytes(let bytes)) in events(of: hostsWithOpenCalls) {
                 answers[host] = JSON(parsing: bytes)
             }
         }
@@ -75,7 +75,7 @@ package final class HostCalls {
     }
 
     /// Retries the hosts that have no open call but whose heartbeats are arriving.
-    package func resume(_ query: (String) -> HostQuery) {
+    package func retryFailedCalls(_ query: (String) -> HostQuery) {
         guard calls.count < hosts.count, MonotonicTime.millisecondsExcludingSuspend() >= retriesAt else {
             return
         }
@@ -90,10 +90,10 @@ package final class HostCalls {
         Poll.wait(for: &polled, milliseconds: Int(milliseconds))
         _ = socket.launch.drainStandardError()
         return zip(hosts, polled).compactMap { host, polled in
-            guard let event = polled.isReady ? receive(from: host) : silence(of: host) else {
+            guard let event = polled.isReady ? receive(from: host) : timeoutEvent(of: host) else {
                 return nil
             }
-            if case .bytes = event {} else { end(host) }
+            if case .bytes = event {} else { closeCall(host) }
             return (host, event)
         }
     }
@@ -113,7 +113,7 @@ package final class HostCalls {
         }
     }
 
-    private func silence(of host: String) -> Event? {
+    private func timeoutEvent(of host: String) -> Event? {
         guard let call = calls[host] else { return nil }
         let quiet = MonotonicTime.millisecondsExcludingSuspend() - call.heardAt
         let isSilent =
@@ -123,7 +123,7 @@ package final class HostCalls {
 
     private func isAlive(_ host: String) -> Bool {
         if MonotonicTime.millisecondsExcludingSuspend() > living.at + 500 {
-            let all = (try? DomainHosts.running(paths)?.all()) ?? []
+            let all = (try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? []
             living = (
                 all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)),
                 MonotonicTime.millisecondsExcludingSuspend()
@@ -132,7 +132,7 @@ package final class HostCalls {
         return living.hosts?.contains(host) ?? true
     }
 
-    private func end(_ host: String) {
+    private func closeCall(_ host: String) {
         guard let call = calls.removeValue(forKey: host) else { return }
         close(call.stream.descriptor)
         if let process = call.process { ChildProcess.killAndReap(process) }
@@ -147,7 +147,7 @@ package final class HostCalls {
             try link.send(.query(query.encoded))
             try parent.send(HostMessage.more.encoded())
             while true {
-                let message = try link.answer(within: 0)
+                let message = try link.receiveResponse(within: 0)
                 try parent.send(message.encoded())
                 if message == .done { break }
             }

@@ -45,7 +45,7 @@ package struct HostPeer {
     }
 
     /// Returns this host, as its own issuer certificate describes it.
-    package static func own(_ paths: MeshPaths) -> HostPeer? {
+    package static func local(_ paths: MeshPaths) -> HostPeer? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
     }
@@ -70,7 +70,7 @@ package final class HostLink {
     /// Connects to `host`. A job of the host agent connects through the `SharedCaller`; otherwise a separate workload is started
     /// for the link.
     package convenience init(to host: String, _ paths: MeshPaths) throws {
-        let loan = SharedCaller.Loan(for: host)
+        let loan = SharedCaller.CallerReference(for: host)
         var isConnected: Bool = false
         defer { if !isConnected { loan?.reportFailure() } }
         if let connection = try loan?.dial() {
@@ -104,7 +104,7 @@ package final class HostLink {
         stream.setTimeout(seconds: HostLink.silenceSeconds)
         var state = HandshakeState(
             pattern: HostLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
-            e: X25519KeyPair(secret: try KeyFiles.random()), rs: nil)
+            e: X25519KeyPair(secret: try KeyFiles.randomKey()), rs: nil)
         while !state.isComplete {
             if state.isOurTurn {
                 try stream.send(try state.writeMessage(payload: []))
@@ -113,12 +113,12 @@ package final class HostLink {
             }
         }
         transport = state.split()
-        try prove(isCaller: isCaller, paths)
+        try exchangeProofs(isCaller: isCaller, paths)
     }
 
     deinit { if isCaller { close(stream.descriptor) } }
 
-    private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
+    private func exchangeProofs(isCaller: Bool, _ paths: MeshPaths) throws {
         guard let files = try TrustFiles(paths), let issuer = files.issuer else {
             throw CommandError("this host is not in a domain", fix: "see mesh hosts")
         }
@@ -127,9 +127,9 @@ package final class HostLink {
             let signed = SignedBytes(body: body, context: .volumeLink, signedBy: key)
             return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
         }
-        var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
+        var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile)))]
         // When accepting a connection, ignore an unreadable operator key, so that the host still answers other hosts.
-        if let key = isCaller ? try OperatorKey.own(paths) : try? OperatorKey.own(paths) {
+        if let key = isCaller ? try OperatorKey.loadOrCreate(paths) : try? OperatorKey.loadOrCreate(paths) {
             proofs.append(proof(key.certificate, key.key))
         }
         try send(CBOR.array(proofs).encoded())
@@ -140,21 +140,21 @@ package final class HostLink {
         // Abort when the peer's heartbeats stop, so that a transfer from a lost home host doesn't keep the volume's copy locked
         // when a failover needs it.
         stream.isPeerAlive = { [host = peer.host] in
-            let known = try? DomainHosts.running(paths)?.all()
+            let known = try? DomainHosts.connectIfRunning(paths)?.allHosts()
             return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
         }
     }
 
     /// Verifies the peer's certificates against the current trust bundle and policy.
     package func checkPeer(_ paths: MeshPaths) throws {
-        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        let revoked = StoredPolicies.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
             var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
         else {
             throw CommandError("the peer has no valid certificate for this domain", fix: "see mesh hosts")
         }
-        for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
-        {
+        for key in proved.dropFirst()
+        where OperatorKey.invalidityReason(key, key.signingKey, bundle, revoked) == nil {
             other.operates += key.contents.names
         }
         peer = other
@@ -212,7 +212,7 @@ package final class HostLink {
     package func send(_ message: HostMessage) throws { try send(message.encoded()) }
 
     /// Receives the peer's next message. Throws if that message is a refusal.
-    package func answer(within seconds: Int = workSeconds) throws -> HostMessage {
+    package func receiveResponse(within seconds: Int = workSeconds) throws -> HostMessage {
         stream.setTimeout(seconds: seconds)
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
         guard let message = try? HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
@@ -224,23 +224,27 @@ package final class HostLink {
         return message
     }
 
-    package func answerBytes(within seconds: Int) throws -> [UInt8] {
-        guard case .bytes(let bytes) = try answer(within: seconds) else { throw HostMessage.unexpected }
+    package func receiveBytesResponse(within seconds: Int) throws -> [UInt8] {
+        guard case .bytes(let bytes) = try receiveResponse(within: seconds) else {
+            throw HostMessage.unexpected
+        }
         return bytes
     }
 
     /// Sends a request, and returns the response.
     @discardableResult
-    package func ask(_ request: HostMessage) throws -> HostMessage {
+    package func request(_ request: HostMessage) throws -> HostMessage {
         try send(request)
-        return try answer()
+        return try receiveResponse()
     }
 }
 
 extension CommandError {
     /// Runs `body`, and prefixes any error with the name of `host`.
     @discardableResult
-    package static func at<Value>(_ host: String, _ body: () throws -> Value) throws(CommandError) -> Value {
+    package static func withHostPrefix<Value>(_ host: String, _ body: () throws -> Value) throws(CommandError)
+        -> Value
+    {
         do { return try body() } catch {
             let failure = CommandError(error)
             throw CommandError("\(host): \(failure.what)", fix: failure.fix)

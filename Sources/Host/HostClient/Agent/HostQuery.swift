@@ -56,5 +56,5 @@ extension JSON {
     package var bytes: [UInt8] { Array(description.utf8) }
 
     /// Adds the reporting host to this entry; unchanged for the local host.
-    package func from(_ host: String?) -> JSON { host.map { adding(["host": .text($0)]) } ?? self }
+    package func taggedWithHost(_ host: String?) -> JSON { host.map { adding(["host": .text($0)]) } ?? self }
 }

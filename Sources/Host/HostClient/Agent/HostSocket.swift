@@ -20,14 +20,14 @@ package final class HostSocket {
     package private(set) var descriptor: Int32 = -1
 
     /// Returns whether a workload is one of the two helper workloads that carry host-to-host connections.
-    package static func isCarrier(_ workload: String) -> Bool {
+    package static func isHelperWorkload(_ workload: String) -> Bool {
         workload == caller || workload.hasPrefix("mesh/" + prefix)
     }
 
     /// Opens the listener at which other hosts call this one: `mesh/agent-HOST`.
     package init(listeningAs host: String, _ paths: MeshPaths) throws {
         let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
-        launch = try HostSocket.awaited {
+        launch = try HostSocket.startAndWait {
             try HostSocket.launch("mesh/\(HostSocket.prefix)\(host)", options, [], paths)
         }
         descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
@@ -35,7 +35,7 @@ package final class HostSocket {
 
     /// Starts a single sidecar for calls to all these hosts.
     package init(calling hosts: [String], _ paths: MeshPaths) throws {
-        launch = try HostSocket.awaited { try HostSocket.launchCaller(of: hosts, paths) }
+        launch = try HostSocket.startAndWait { try HostSocket.launchCaller(of: hosts, paths) }
     }
 
     /// Returns a connection to one of the hosts, which the caller must close. Child processes may also dial, concurrently.
@@ -75,14 +75,16 @@ package final class HostSocket {
     private static func launch(_ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths)
         throws -> ForwardLaunch
     {
-        let command = ["--", try ProgramSearch.installed(), subcommand] + words
+        let command = ["--", try ProgramSearch.requireMeshProgram(), subcommand] + words
         return try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
     }
 
-    private static func awaited(tries: Int = 3, _ start: () throws -> ForwardLaunch) throws -> ForwardLaunch {
+    private static func startAndWait(tries: Int = 3, _ start: () throws -> ForwardLaunch) throws
+        -> ForwardLaunch
+    {
         let launch: ForwardLaunch = try start()
-        do { try launch.awaitRelay() } catch {
-            launch.end()
+        do { try launch.waitUntilReady() } catch {
+            launch.stop()
             close(launch.errorOutput)
             throw error
         }
@@ -91,14 +93,14 @@ package final class HostSocket {
 
     deinit {
         if descriptor >= 0 { close(descriptor) }
-        launch.end()
+        launch.stop()
         close(launch.errorOutput)
     }
 
     /// The helper workload's program: creates sockets, and passes them to its parent over standard input.
     package static func run(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
-        if !isCaller { hand(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
+        if !isCaller { sendSocket(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
         signal(SIGCHLD, SIG_IGN)
         var request = [UInt8](repeating: 0, count: 128)
         var reply = Int32(-1)
@@ -114,7 +116,7 @@ package final class HostSocket {
                 while socket == nil, request[0] == 1,
                     Poll.wait(for: .input(reply), milliseconds: 100) == .timedOut
                 { socket = dial(callee) }
-                hand(socket, to: reply)
+                sendSocket(socket, to: reply)
                 return 0
             }
             close(reply)
@@ -122,7 +124,7 @@ package final class HostSocket {
         exit(0)
     }
 
-    private static func hand(_ socket: Int32?, to channel: Int32) {
+    private static func sendSocket(_ socket: Int32?, to channel: Int32) {
         guard let socket, mesh_send(channel, [1] as [UInt8], 1, [socket], 1) == 1 else { _exit(1) }
         close(socket)
     }

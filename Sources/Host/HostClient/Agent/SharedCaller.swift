@@ -83,14 +83,14 @@ package final class SharedCaller {
     }
 
     /// Makes this process's links use the shared workload. Called in a newly forked job of the agent.
-    package func enterJob() {
+    package func prepareForkedJob() {
         release()
         close(requests)
-        Loan.agent = jobsEnd
+        CallerReference.agent = jobsEnd
     }
 
     /// A job's reference to the shared workload, which keeps it running for the lifetime of one link.
-    final class Loan {
+    final class CallerReference {
         /// The job's socket for requests to the agent; -1 outside the agent's jobs. Unsynchronized access is safe because each
         /// job has one thread.
         nonisolated(unsafe) fileprivate static var agent: Int32 = -1
@@ -102,9 +102,11 @@ package final class SharedCaller {
         /// workload.
         init?(for host: String) {
             self.host = host
-            guard Loan.agent >= 0, let (own, theirs) = Socket.pair(isBlocking: true) else { return nil }
+            guard CallerReference.agent >= 0, let (own, theirs) = Socket.pair(isBlocking: true) else {
+                return nil
+            }
             defer { close(own) }
-            mesh_send(Loan.agent, host, host.utf8.count, [theirs], 1)
+            mesh_send(CallerReference.agent, host, host.utf8.count, [theirs], 1)
             close(theirs)
             var byte: UInt8 = 0
             var count: Int = 0
@@ -125,6 +127,6 @@ package final class SharedCaller {
         }
 
         /// Reports a failed call to the agent, so that the next call to this host uses a new workload.
-        func reportFailure() { mesh_send(Loan.agent, host, host.utf8.count, nil, 0) }
+        func reportFailure() { mesh_send(CallerReference.agent, host, host.utf8.count, nil, 0) }
     }
 }

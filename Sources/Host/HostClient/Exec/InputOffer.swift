@@ -69,7 +69,7 @@ package final class InputOffer {
     }
 
     /// Consumes the offered bytes. Called once the program has read some of them.
-    package func accept() {
+    package func consumeOfferedBytes() {
         _ = FileBytes.read(STDIN_FILENO, upTo: offered ?? 0)
         report(.read)
     }
@@ -78,7 +78,7 @@ package final class InputOffer {
     package func warnOfLoss(on host: String) {
         guard offered != 0, offered != nil || peek()?.isEmpty != true else { return }
         Notices.send(
-            Table.visible(
+            Table.sanitized(
                 "warning: the program gets no standard input, since \(host) runs an earlier release; add -i to pass it"
             )
                 + "\n")
@@ -87,7 +87,7 @@ package final class InputOffer {
 
 /// Detects a program's first read from a pipe. The pipe is shrunk to one page until then, so that it becomes writable again only
 /// after a read.
-package struct ReadWatch {
+package struct FirstReadDetector {
     private let pipe: Int32
 
     /// - Parameter pipe: the write end of an empty pipe.
@@ -97,7 +97,7 @@ package struct ReadWatch {
     }
 
     /// Returns whether the program has read any of the `written` bytes, and if so restores the pipe's usual capacity.
-    package func noticesRead(of written: Int) -> Bool {
+    package func detectRead(of written: Int) -> Bool {
         guard (0..<written).contains(Int(mesh_pipe_unread(pipe))) else { return false }
         mesh_pipe_resize(pipe, 1 << 16)
         return true

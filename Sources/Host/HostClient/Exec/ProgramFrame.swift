@@ -20,7 +20,7 @@ package enum ProgramFrame: UInt8 {
     package static let (inputBytes, window) = (32 << 10, 4)
 
     package func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }
-    package func with(numbers: [UInt16]) -> [UInt8] {
+    package func frame(numbers: [UInt16]) -> [UInt8] {
         with(numbers.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] })
     }
 

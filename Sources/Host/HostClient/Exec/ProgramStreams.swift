@@ -37,10 +37,10 @@ package struct ProgramStreams {
             // This process keeps the read end too, so that a program that closes its input causes no SIGPIPE.
             let (reading, writing) = try ProgramStreams.pipe(owner: owner)
             program[0] = reading
-            input = StreamRelay(offering: offer, to: writing, watch: ReadWatch(writing))
+            input = StreamRelay(offering: offer, to: writing, watch: FirstReadDetector(writing))
         } else if isInteractive {
             program[0] = STDIN_FILENO
-            if !ProgramStreams.isHandedOn(STDIN_FILENO) {
+            if !ProgramStreams.isPassedDirectly(STDIN_FILENO) {
                 let (reading, writing) = try ProgramStreams.pipe(owner: owner)
                 program[0] = reading
                 made.append(reading)
@@ -50,7 +50,7 @@ package struct ProgramStreams {
         }
         for stream in [STDOUT_FILENO, STDERR_FILENO] {
             program[Int(stream)] = stream
-            guard !ProgramStreams.isHandedOn(stream) else { continue }
+            guard !ProgramStreams.isPassedDirectly(stream) else { continue }
             let (reading, writing) = try ProgramStreams.pipe(owner: owner)
             program[Int(stream)] = writing
             made.append(writing)
@@ -64,7 +64,7 @@ package struct ProgramStreams {
 
     /// Returns whether a stream is passed to the program directly. Pipes and regular files are, because they give access to
     /// nothing else.
-    private static func isHandedOn(_ stream: Int32) -> Bool {
+    private static func isPassedDirectly(_ stream: Int32) -> Bool {
         var status = stat()
         guard fstat(stream, &status) == 0 else { return false }
         switch status.st_mode & S_IFMT {

@@ -42,16 +42,16 @@ package struct CallersTerminal {
         self.descriptor = descriptor
         self.programs = programs
         self.mode = mode
-        passSize()
+        forwardWindowSize()
     }
 
-    package func begin() {
+    package func enterRawMode() {
         var raw = mode
         cfmakeraw(&raw)
         tcsetattr(descriptor, TCSANOW, &raw)
     }
 
-    package func end() {
+    package func restoreMode() {
         var mode = mode
         tcsetattr(descriptor, TCSADRAIN, &mode)
     }
@@ -61,5 +61,5 @@ package struct CallersTerminal {
         return ioctl(descriptor, UInt(TIOCGWINSZ), &size) == 0 ? size : nil
     }
 
-    func passSize() { if let size { programs?.resize(to: size) } }
+    func forwardWindowSize() { if let size { programs?.resize(to: size) } }
 }

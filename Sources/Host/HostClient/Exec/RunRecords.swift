@@ -37,7 +37,9 @@ package struct RunRecords {
     }
 
     /// Stops the runs, and kills those that are left after the timeout.
-    package func end(_ ids: [String], in namespace: String, timeoutMilliseconds: Int) throws(CommandError) {
+    package func stopRuns(_ ids: [String], in namespace: String, timeoutMilliseconds: Int)
+        throws(CommandError)
+    {
         let processes: [(id: pid_t, handle: Int32)] = launches(in: namespace).filter {
             ids.contains($0.run.id)
         }
@@ -82,7 +84,7 @@ package struct RunRecords {
         let namespace: String = query.name ?? ""
         func permitted() -> [OneOffRun] { runs(in: namespace).filter { covers($0.workload.description) } }
         let ended: [String] = query.details["end"].list.compactMap(\.text)
-        try end(
+        try stopRuns(
             permitted().map(\.id).filter(ended.contains), in: namespace,
             timeoutMilliseconds: min(max(0, query.details["timeout"].integer ?? 0), 3_600_000))
         return .list(permitted().map(\.json))

@@ -11,7 +11,7 @@ struct StreamRelay {
     private var hasEnded = false
     /// The standard input that is offered but not yet consumed; nil once the program has read, and for any other stream.
     private var offer: InputOffer?
-    private var watch: ReadWatch?
+    private var watch: FirstReadDetector?
     /// The error of the write that ended the relay, if any.
     private(set) var writeError: Int32?
 
@@ -24,7 +24,7 @@ struct StreamRelay {
     /// Creates a relay that offers standard input to `sink`.
     ///
     /// - Parameter watch: nil if the caller detects the first read in another way, and calls `acceptOffer`.
-    init(offering offer: InputOffer, to sink: Int32, watch: ReadWatch?) {
+    init(offering offer: InputOffer, to sink: Int32, watch: FirstReadDetector?) {
         self.init(from: STDIN_FILENO, to: sink, endsSink: true)
         (self.offer, self.watch) = (offer, watch)
         _ = fcntl(sink, F_SETFL, O_NONBLOCK)
@@ -33,27 +33,27 @@ struct StreamRelay {
     private var awaitsRead: Bool { offer?.offered ?? 0 > 0 }
 
     /// The poll entry that waits for input on the source. It is disabled while bytes are pending.
-    var reading: Poll.Source {
+    var readPollSource: Poll.Source {
         .input(hasEnded || !waiting.isEmpty || awaitsRead ? -1 : source)
     }
 
     /// The poll entry that waits until the sink is writable. It is enabled while bytes are pending or the program's first read is
     /// awaited.
-    var writing: Poll.Source { .output(!waiting.isEmpty || awaitsRead && watch != nil ? sink : -1) }
+    var writePollSource: Poll.Source { .output(!waiting.isEmpty || awaitsRead && watch != nil ? sink : -1) }
 
     /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read
     /// doesn't make the pipe writable.
-    mutating func reviewOffer() {
-        if awaitsRead, watch?.noticesRead(of: offer?.offered ?? 0) == true { acceptOffer() }
+    mutating func acceptOfferIfRead() {
+        if awaitsRead, watch?.detectRead(of: offer?.offered ?? 0) == true { acceptOffer() }
     }
 
     mutating func acceptOffer() {
-        offer?.accept()
+        offer?.consumeOfferedBytes()
         offer = nil
     }
 
-    mutating func pass() {
-        if awaitsRead { return reviewOffer() }
+    mutating func transferBytes() {
+        if awaitsRead { return acceptOfferIfRead() }
         if waiting.isEmpty, !read() { return }
         flush()
     }

@@ -81,7 +81,7 @@ package struct ForwardLaunch {
     }
 
     /// Waits until the sidecar is ready. Throws the launcher's error message if the launcher exits first.
-    package func awaitRelay() throws(CommandError) {
+    package func waitUntilReady() throws(CommandError) {
         var buffer = [UInt8](repeating: 0, count: 64)
         var said = ""
         while true {
@@ -91,7 +91,7 @@ package struct ForwardLaunch {
             guard polled[0].isReady else { continue }
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
             // Wait for the exit, because the launcher's end of the channel closes before its last output can be read.
-            _ = ended(within: 5_000)
+            _ = waitForExit(within: 5_000)
             throw ForwardLaunch.failure(said + drainStandardError())
         }
     }
@@ -115,7 +115,7 @@ package struct ForwardLaunch {
     }
 
     /// Passes the launcher the listening socket for one of the ports that it was started with.
-    package func give(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
+    package func sendListener(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.spellingWithOptions ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
@@ -124,16 +124,16 @@ package struct ForwardLaunch {
     }
 
     /// Stops the launcher, and waits until it has cleaned up and exited.
-    package func end() {
+    package func stop() {
         close(channel)
         for signal in [SIGTERM, SIGKILL] {
-            if ended(within: 5_000) { return }
+            if waitForExit(within: 5_000) { return }
             kill(process, signal)
         }
-        _ = ended(within: 1_000)
+        _ = waitForExit(within: 1_000)
     }
 
-    private func ended(within milliseconds: Int) -> Bool {
+    private func waitForExit(within milliseconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
         while true {
             if ChildProcess.reapIfEnded(process) != nil { return true }

@@ -68,13 +68,13 @@ package struct OpenedPort {
     package let listener: Int32
 
     /// The local endpoint as text, such as `127.0.0.1:5432`.
-    package var place: String {
+    package var endpointText: String {
         forwarded.address.isIPv4 ? "\(forwarded.address):\(port)" : "[\(forwarded.address)]:\(port)"
     }
 
     package init(_ forwarded: ForwardedPort) throws(CommandError) {
         guard let wanted = forwarded.port else {
-            (port, listener) = try OpenedPort.firstFree(forwarded)
+            (port, listener) = try OpenedPort.listenOnFirstFreePort(forwarded)
             var settled = forwarded
             settled.port = port
             self.forwarded = settled
@@ -93,7 +93,9 @@ package struct OpenedPort {
 
     /// Listens on the first free port from the callee's port upward. A user who may not open low ports gets that port plus 8000,
     /// such as 8080 for 80.
-    private static func firstFree(_ forwarded: ForwardedPort) throws(CommandError) -> (UInt16, Int32) {
+    private static func listenOnFirstFreePort(_ forwarded: ForwardedPort) throws(CommandError) -> (
+        UInt16, Int32
+    ) {
         var port = forwarded.calleePort
         while true {
             let listener = listen(forwarded.address, port)

@@ -62,13 +62,13 @@ extension [GuestInstance] {
     }
 
     /// The `guests` member of a JSON report; empty if there are no guests.
-    package var members: [JSON.Member] {
+    package var jsonMembers: [JSON.Member] {
         isEmpty ? [] : [JSON.Member(key: "guests", value: .list(map(\.json)))]
     }
 
     /// Returns an error that names the guests in which these instances run, and says to act there instead. Returns nil if there
     /// are no instances.
-    package func redirection(for what: String = "run this command") -> CommandError? {
+    package func runsInGuestError(for what: String = "run this command") -> CommandError? {
         guard !isEmpty else { return nil }
         let workloads: String = Set(map(\.workload.description)).sorted().joined(separator: ", ")
         let guests: [String] = Set(map(\.guest.name)).sorted()
@@ -80,9 +80,9 @@ extension [GuestInstance] {
             fix: "\(what) in the guest's sidecar container, with docker exec or kubectl exec")
     }
 
-    /// Returns the message of `redirection` as a line of text, or an empty string if there are no instances.
-    package func note(_ what: String) -> String {
-        redirection(for: what).map { Table.visible("\($0.what); \($0.fix)") + "\n" } ?? ""
+    /// Returns the message of `runsInGuestError` as a line of text, or an empty string if there are no instances.
+    package func runsInGuestMessage(_ what: String) -> String {
+        runsInGuestError(for: what).map { Table.sanitized("\($0.what); \($0.fix)") + "\n" } ?? ""
     }
 }
 

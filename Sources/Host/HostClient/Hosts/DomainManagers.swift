@@ -20,7 +20,7 @@ package struct DomainManagers {
         guard let files = try TrustFiles(paths) else { return nil }
         self.files = files
         hosts = (try? NodeQuery.hosts(paths)) ?? []
-        revoked = HeldPolicy.revokedKeyIDs(paths)
+        revoked = StoredPolicies.revokedKeyIDs(paths)
         problem = HostMembership.problem(paths)
     }
 
@@ -42,7 +42,7 @@ package struct DomainManagers {
         roster.statements.first { $0.kind == .takeover && $0.hostKeyID == ownKeyID }
     }
 
-    package func manages(_ host: KnownHost) -> Bool {
+    package func isManagerHost(_ host: KnownHost) -> Bool {
         host.isOwn ? isManager : roster.managers.contains { $0.hostKeyID == host.issuerKeyID }
     }
 
@@ -52,7 +52,7 @@ package struct DomainManagers {
 
     /// Returns a host's role as `mesh hosts` prints it.
     package func role(of host: KnownHost) -> String {
-        if manages(host) { return "manager" }
+        if isManagerHost(host) { return "manager" }
         let roles = (host.mayOperate ? ["operator"] : []) + (mayTakeOver(host) ? ["standby"] : [])
         return roles.isEmpty ? "-" : roles.joined(separator: ", ")
     }
@@ -60,7 +60,9 @@ package struct DomainManagers {
     /// Returns the managers that have responded within the last ten minutes, each with the time left until a takeover is allowed.
     ///
     /// - Parameter ending: the key IDs of issuers to treat as revoked.
-    package func waits(besides ending: [[UInt8]] = []) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
+    package func takeoverDelays(besides ending: [[UInt8]] = []) -> [(
+        host: KnownHost, left: MonotonicTime.Duration
+    )] {
         let silence = Limits.takeoverSilence.shortened(
             toSeconds: getenv(TakeoverCheck.variable).map { String(cString: $0) })
         return TakeoverCheck(
@@ -70,10 +72,11 @@ package struct DomainManagers {
     }
 
     /// Advice for a domain without a reachable manager. Nil if a manager responds, or the root key is stored offline.
-    package var wayOut: String? {
+    package var takeoverAdvice: String? {
         // Don't advise a takeover if this host has a problem itself, because the managers may be running and refusing it.
         guard problem == nil else { return nil }
-        guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && manages($0) }) else {
+        guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && isManagerHost($0) })
+        else {
             return nil
         }
         guard let lost = roster.managers.first?.host else {
@@ -94,8 +97,8 @@ package struct DomainManagers {
     /// Advice for a user who runs a manager's command on a host that isn't a manager.
     var advice: String {
         if let problem { return "\(problem.text); \(problem.fix)" }
-        if let wayOut { return wayOut }
-        let names = hosts.filter { $0.isHere && manages($0) }.map(\.name)
+        if let takeoverAdvice { return takeoverAdvice }
+        let names = hosts.filter { $0.isHere && isManagerHost($0) }.map(\.name)
         guard names.isEmpty else { return "run this command on \(names.joined(separator: " or "))" }
         if files.bundle.isLocal {
             return
@@ -108,7 +111,7 @@ package struct DomainManagers {
     }
 
     @discardableResult
-    package static func refuseUnlessManager(_ paths: MeshPaths) throws(CommandError) -> DomainManagers? {
+    package static func requireManager(_ paths: MeshPaths) throws(CommandError) -> DomainManagers? {
         guard let managers = try DomainManagers(paths) else { return nil }
         if managers.isManager { return managers }
         throw CommandError(
@@ -117,7 +120,7 @@ package struct DomainManagers {
     }
 
     /// Makes the node reload the trust bundle that its issuer has written, and announce it to its neighbours.
-    package static func spread(_ paths: MeshPaths) throws(CommandError) {
+    package static func announceTrustBundle(_ paths: MeshPaths) throws(CommandError) {
         guard let node = try NodeQuery(paths) else { return }
         node.send(.status)
         _ = node.receive(within: 5)

@@ -12,7 +12,7 @@ package enum HostMembership {
     package static func dismissal(_ paths: MeshPaths) -> HostExclusionReason? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         if OriginalHost.restoration(in: paths.replacedFile, of: issuer.signingKey) != nil { return .replaced }
-        let trust = OrderTrust(bundle: files.bundle, revoked: HeldPolicy.revokedKeyIDs(paths))
+        let trust = OrderTrust(bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
@@ -43,7 +43,7 @@ package enum HostMembership {
     }
 
     /// Returns warnings about hosts that have been offline for so long that their certificates may have expired. Does no I/O.
-    package static func absences(_ hosts: [KnownHost], at now: WallTime) -> [String] {
+    package static func expiryWarnings(_ hosts: [KnownHost], at now: WallTime) -> [String] {
         // The threshold is half the certificate lifetime, because a connected host's certificate is renewed at that age.
         hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
             "the certificate of \($0.name) may have expired while it was offline; "
@@ -62,5 +62,5 @@ extension CommandOutput {
 }
 
 extension Finding {
-    package var warning: String { Table.visible("mesh: \(text); \(fix)") + "\n" }
+    package var warning: String { Table.sanitized("mesh: \(text); \(fix)") + "\n" }
 }

@@ -21,10 +21,11 @@ package enum ImageHost {
     }
 
     /// Starts the image server as a managed workload. Errors are ignored.
-    package static func begin(_ runner: RunnerClient) {
+    package static func startServer(_ runner: RunnerClient) {
         let paths = runner.paths
         guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
-            FileStatus(paths.managedDirectory(name)) == nil, let program = ProgramSearch.own("mesh")
+            FileStatus(paths.managedDirectory(name)) == nil,
+            let program = ProgramSearch.findMeshProgram("mesh")
         else { return }
         let blobs = paths.imageBlobsDirectory + "/sha256"
         guard (try? paths.makeImageDirectories()) != nil, mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
@@ -44,8 +45,10 @@ package enum ImageHost {
     }
 
     /// Returns this host's managed image servers, under its current or any former name.
-    package static func kept(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
-        try runner.list().map(\.workload).filter { $0.namespace == "mesh" && $0.name.hasPrefix(prefix) }
+    package static func managedServers(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
+        try runner.listInstances().map(\.workload).filter {
+            $0.namespace == "mesh" && $0.name.hasPrefix(prefix)
+        }
     }
 
     /// The hidden subcommand by which the workload starts the server.

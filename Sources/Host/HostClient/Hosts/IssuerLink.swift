@@ -10,13 +10,13 @@ import Workloads
 package enum IssuerLink {
     /// Sends a request to the issuer. Waits up to 5 s for its socket, because a node that has just started opens its own socket
     /// while the issuer is still creating the first trust domain.
-    package static func ask(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {
+    package static func send(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let connection = try FrameConnection(
                 paths.issuerSocket, of: "issuer", frameBytesMaximum: Limits.nodeFrameBytesMaximum)
             {
-                return try ask(order, connection, paths)
+                return try send(order, connection, paths)
             }
             usleep(2_000)
         }
@@ -24,7 +24,7 @@ package enum IssuerLink {
             "this host's certificate issuer is not listening at \(paths.issuerSocket)", fix: "see mesh check")
     }
 
-    private static func ask(
+    private static func send(
         _ order: HostAdminRequest, _ connection: borrowing FrameConnection, _ paths: MeshPaths
     ) throws(CommandError) {
         connection.send(order.encoded())

@@ -13,14 +13,14 @@ package struct NodeUnit {
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
 
     /// Starts the unit if it is installed and responsible for this node. Returns whether systemd takes care of the node.
-    func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
+    func start() -> Bool { isShared || isUsable && unit.runSystemctl(["--quiet", "start", unit.name]) }
 
     /// Enables the unit at boot, as far as this user is permitted.
     ///
     /// - Returns: instructions for the remaining manual step, or nil if there is none.
     package func enable() -> String? {
         // A node with custom directories is treated as an experiment.
-        guard !hasOwnDirectories, !isShared else { return nil }
+        guard !hasCustomDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "to start the node after a reboot, add this to the host's boot scripts: mesh-node"
         }
@@ -31,23 +31,23 @@ package struct NodeUnit {
         }
         let target = unit.isRoot ? "multi-user.target" : "default.target"
         let words = ["add-wants", target, unit.name]
-        if !isWanted(by: target), !unit.control(["--quiet"] + words) {
+        if !isWanted(by: target), !unit.runSystemctl(["--quiet"] + words) {
             let own = unit.isRoot ? "" : " --user"
             return "to start this host's node after a reboot: systemctl\(own) "
                 + words.joined(separator: " ")
         }
-        guard !unit.isRoot, !unit.lingers else { return nil }
+        guard !unit.isRoot, !unit.isLingerEnabled else { return nil }
         return "to start this host's node after a reboot, as root: loginctl enable-linger \(unit.user)"
     }
 
     private var isUsable: Bool {
         let session = getenv("XDG_RUNTIME_DIR").map { String(cString: $0) } ?? ""
-        return !hasOwnDirectories && unit.isInstalled
+        return !hasCustomDirectories && unit.isInstalled
             && access(unit.isRoot ? "/run/systemd/private" : session + "/systemd/private", F_OK) == 0
     }
 
-    private var hasOwnDirectories: Bool {
-        MeshPaths.areChanged(by: MeshPaths.ownVariables + MeshPaths.sessionVariables)
+    private var hasCustomDirectories: Bool {
+        MeshPaths.areOverridden(by: MeshPaths.ownVariables + MeshPaths.sessionVariables)
     }
 
     private func isWanted(by target: String) -> Bool {

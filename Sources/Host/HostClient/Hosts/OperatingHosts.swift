@@ -14,10 +14,10 @@ package enum OperatingHosts {
         let domain = try? DomainManagers(paths)
         if let domain, domain.problem != nil { return domain.advice }
         let able = (domain?.hosts ?? []).filter {
-            !$0.isOwn && ($0.mayOperate || domain?.manages($0) == true)
+            !$0.isOwn && ($0.mayOperate || domain?.isManagerHost($0) == true)
         }
         let here = able.filter(\.isHere)
-        if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
+        if here.isEmpty, let wayOut = domain?.takeoverAdvice { return wayOut }
         let key = "create a key here for the holder of the root key to sign: \(subcommand)"
         guard let names = names(here.isEmpty ? able : here) else { return key }
         return "run this command on \(names)\(here.isEmpty ? " (currently unreachable)" : ""), or \(key)"
@@ -31,7 +31,7 @@ package enum OperatingHosts {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         if let problem = HostMembership.problem(paths) { return [problem] }
         guard let domain = try? DomainManagers(paths) else { return [] }
-        if let wayOut = domain.wayOut {
+        if let wayOut = domain.takeoverAdvice {
             return [
                 .note(
                     "managers", "no manager is reachable: nobody can invite hosts or renew certificates",
@@ -39,7 +39,7 @@ package enum OperatingHosts {
             ]
         }
         guard domain.hosts.count > 1 else { return [] }
-        return absence(paths) + managers(of: domain) + unfinishedRemovals(domain)
+        return participationFindings(paths) + managerFindings(of: domain) + unfinishedRemovals(domain)
     }
 
     private static func unfinishedRemovals(_ domain: DomainManagers) -> [Finding] {
@@ -53,8 +53,8 @@ package enum OperatingHosts {
 
     /// Reports that this host doesn't take part in deployments yet. An earlier release left the inviting host out until it
     /// applied something.
-    private static func absence(_ paths: MeshPaths) -> [Finding] {
-        guard DomainHosts.couldTakePart(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
+    private static func participationFindings(_ paths: MeshPaths) -> [Finding] {
+        guard DomainHosts.canJoinDeployments(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
             let host = ImageHost.ownName(paths)
         else { return [] }
         return [
@@ -66,9 +66,9 @@ package enum OperatingHosts {
         ]
     }
 
-    private static func managers(of domain: DomainManagers) -> [Finding] {
-        guard domain.files.bundle.isLocal else { return [operators(among: domain.hosts)] }
-        let names = domain.hosts.filter(domain.manages).map(\.name)
+    private static func managerFindings(of domain: DomainManagers) -> [Finding] {
+        guard domain.files.bundle.isLocal else { return [operatorFinding(among: domain.hosts)] }
+        let names = domain.hosts.filter(domain.isManagerHost).map(\.name)
         guard names.count < 2 else { return [.ok("managers", names.joined(separator: ", "))] }
         let first = names.first ?? "the first host"
         let next = domain.hosts.first(where: domain.mayTakeOver)?.name ?? "NAME"
@@ -81,7 +81,7 @@ package enum OperatingHosts {
     }
 
     /// Returns the finding about operator hosts, for a domain whose root key is stored offline.
-    private static func operators(among hosts: [KnownHost]) -> Finding {
+    private static func operatorFinding(among hosts: [KnownHost]) -> Finding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {
             return .ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")

@@ -12,16 +12,16 @@ import Workloads
 
 package enum OriginalHost {
     /// Returns the endpoint at which the original host responds, or nil if it doesn't.
-    package static func place(of label: HostBackupHeader) throws(CommandError) -> Endpoint? {
+    package static func respondingEndpoint(of label: HostBackupHeader) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(
             certificate: identity.issuer, chain: [identity.issuer], bundle: identity.bundle,
-            staticKey: X25519KeyPair(secret: try KeyFiles.random()),
-            signingKey: SigningKeyPair(seed: try KeyFiles.random()),
+            staticKey: X25519KeyPair(secret: try KeyFiles.randomKey()),
+            signingKey: SigningKeyPair(seed: try KeyFiles.randomKey()),
             policyHead: .initial(of: identity.bundle.id), discoveryKey: identity.discoveryKey)
         for endpoint in label.endpoints {
-            let ephemeral = X25519KeyPair(secret: try KeyFiles.random())
-            if answers(at: endpoint, credential, ephemeral) { return endpoint }
+            let ephemeral = X25519KeyPair(secret: try KeyFiles.randomKey())
+            if isOriginalResponding(at: endpoint, credential, ephemeral) { return endpoint }
         }
         return nil
     }
@@ -33,7 +33,9 @@ package enum OriginalHost {
         return HostRestoration(canonical: bytes, of: issuer)
     }
 
-    private static func answers(at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair)
+    private static func isOriginalResponding(
+        at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair
+    )
         -> Bool
     {
         let socket = Socket.connected(to: endpoint, isBlocking: true) {

@@ -48,7 +48,7 @@ package struct RunningNode {
         // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
-        guard let program = ProgramSearch.own("mesh-node") else {
+        guard let program = ProgramSearch.findMeshProgram("mesh-node") else {
             throw CommandError(
                 "mesh-node was not found next to mesh or on the PATH",
                 fix: "install all of mesh's programs together"
@@ -94,7 +94,7 @@ package struct RunningNode {
         case refused(String)
     }
 
-    private func ask(_ message: ClientMessage) throws(CommandError) -> Reply {
+    private func request(_ message: ClientMessage) throws(CommandError) -> Reply {
         if let client = try NodeQuery(paths) {
             client.send(message)
             while true {
@@ -111,7 +111,7 @@ package struct RunningNode {
     }
 
     package func status() throws(CommandError) -> NodeStatus {
-        switch try ask(.status) {
+        switch try request(.status) {
         case .status(let status): return status
         case .refused(let reason): throw CommandError(refusal: reason)
         }
@@ -121,10 +121,10 @@ package struct RunningNode {
     /// once it has a certificate.
     ///
     /// - Parameter message: `invite` or `inviteGuests`.
-    package func expect(_ message: ClientMessage) throws(CommandError) {
+    package func registerInvitation(_ message: ClientMessage) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while true {
-            guard case .refused(let reason) = try ask(message) else { return }
+            guard case .refused(let reason) = try request(message) else { return }
             let problem = try status().configurationProblem
             guard problem.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw problem.isEmpty
@@ -147,7 +147,7 @@ package struct RunningNode {
     }
 
     /// Waits until another host's node is connected.
-    package func isLinked(within seconds: Int) throws(CommandError) -> Bool {
+    package func waitForNeighbour(within seconds: Int) throws(CommandError) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while try status().neighbours == 0 {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return false }

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 package struct NodeQuery: ~Copyable {
-    package enum Reading: Equatable {
+    package enum ReadResult: Equatable {
         case message(NodeMessage)
         /// The node closed the connection because it has exited.
         case end
@@ -31,7 +31,7 @@ package struct NodeQuery: ~Copyable {
     package func send(_ message: ClientMessage) { connection.send(message.encoded()) }
 
     /// Waits up to `seconds` for the next message.
-    package func receive(within seconds: Int) -> Reading {
+    package func receive(within seconds: Int) -> ReadResult {
         switch connection.receive(within: seconds) {
         case .frame(let body): (try? NodeMessage(canonical: body)).map { .message($0) } ?? .malformed
         case .end: .end
@@ -41,7 +41,7 @@ package struct NodeQuery: ~Copyable {
     }
 
     package static func hosts(_ paths: MeshPaths) throws(CommandError) -> [KnownHost] {
-        try ask(.hosts, paths) { if case .hosts(let hosts) = $0 { hosts } else { nil } }
+        try request(.hosts, paths) { if case .hosts(let hosts) = $0 { hosts } else { nil } }
     }
 
     /// Returns the guests sorted by name, and the hosts whose guests the node can't know.
@@ -50,7 +50,7 @@ package struct NodeQuery: ~Copyable {
     ) {
         var all: [KnownGuest] = []
         while true {
-            let (page, unlisted): ([KnownGuest], [String]) = try ask(
+            let (page, unlisted): ([KnownGuest], [String]) = try request(
                 .guests(after: all.last?.issuerKeyID ?? []), paths
             ) {
                 if case .guest(.page(let guests, let hosts)) = $0 { (guests, hosts) } else { nil }
@@ -65,7 +65,7 @@ package struct NodeQuery: ~Copyable {
     }
 
     /// Sends a message, and waits for the first response that `read` accepts.
-    package static func ask<Answer>(
+    package static func request<Answer>(
         _ message: ClientMessage, _ paths: MeshPaths, _ read: (NodeMessage) -> Answer?
     ) throws(CommandError) -> Answer {
         guard let client = try NodeQuery(paths) else {

@@ -22,19 +22,19 @@ package struct PolicyLink: ~Copyable {
     /// - Returns: whether a running node has the policy.
     package static func send(_ policy: SignedPolicy, _ paths: MeshPaths) throws(CommandError) -> Bool {
         if let link = try PolicyLink(paths) {
-            try link.hand(over: policy)
+            try link.transfer(over: policy)
             return true
         }
         try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
         // Try again, because a node that started meanwhile may have read the previous policy.
         guard let link = try PolicyLink(paths) else { return false }
-        try link.hand(over: policy)
+        try link.transfer(over: policy)
         return true
     }
 
     /// Announces the policy's head, serves the node's requests, and returns once the node announces the same head.
-    private func hand(over policy: SignedPolicy) throws(CommandError) {
+    private func transfer(over policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 30_000

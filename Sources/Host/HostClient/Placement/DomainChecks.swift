@@ -21,9 +21,10 @@ package enum DomainChecks {
                         fix: "run mesh ps to start it")
                 ]
             }
-            var found: [Finding] = try updates(DomainHosts(own: runner)) + ownParts(paths)
+            var found: [Finding] =
+                try updateFindings(DomainHosts(own: runner)) + systemWorkloadFindings(paths)
             guard let domain = try DomainHosts(runner) else { return found }
-            let hosts: [ViewedHost] = try domain.all()
+            let hosts: [ViewedHost] = try domain.allHosts()
             guard !hosts.isEmpty else {
                 return found + [
                     .note(
@@ -32,7 +33,7 @@ package enum DomainChecks {
                 ]
             }
             let isAlone: Bool = hosts.count > 2 && hosts.filter(\.isAlive).count <= 1
-            found += hosts.filter { !$0.isAlive }.map { silence(of: $0, isAlone: isAlone) }
+            found += hosts.filter { !$0.isAlive }.map { unresponsiveHostFinding(of: $0, isAlone: isAlone) }
             // Skip services that wait for a decision about their data, because `VolumeChecks` reports them.
             found += try PendingWorkload.all(domain).filter { !$0.isHeld }.map { work in
                 .bad(
@@ -40,7 +41,7 @@ package enum DomainChecks {
                     fix: work.advice.isEmpty
                         ? "see mesh why \(work.workload)" : work.advice.joined(separator: "; "))
             }
-            return try found + updates(domain)
+            return try found + updateFindings(domain)
         } catch {
             let failure = CommandError(error)
             return [.bad("domain", failure.what, fix: failure.fix)]
@@ -50,7 +51,7 @@ package enum DomainChecks {
     /// Returns the finding for a host whose heartbeats are missing, which may be a problem on either side.
     ///
     /// - Parameter isAlone: whether this host receives heartbeats from none of several other hosts.
-    private static func silence(of host: ViewedHost, isAlone: Bool) -> Finding {
+    private static func unresponsiveHostFinding(of host: ViewedHost, isAlone: Bool) -> Finding {
         let name: String = host.hostStatus.host
         let remedy: String = "power it on, or remove it: mesh hosts remove \(name)"
         guard host.hostStatus.duty != .drained else {
@@ -63,8 +64,8 @@ package enum DomainChecks {
             fix: HostLoad.prefixingOverloadNote("\(doubt)if \(name) is off, \(remedy)"))
     }
 
-    private static func updates(_ hosts: DomainHosts) throws -> [Finding] {
-        try hosts.all().filter(\.isAlive).map(\.hostStatus).flatMap { host in
+    private static func updateFindings(_ hosts: DomainHosts) throws -> [Finding] {
+        try hosts.allHosts().filter(\.isAlive).map(\.hostStatus).flatMap { host in
             host.setbacks.compactMap { setback in
                 guard case .notUpdated(let reason) = setback.cause else { return nil }
                 return .bad(
@@ -74,7 +75,7 @@ package enum DomainChecks {
         }
     }
 
-    private static func ownParts(_ paths: MeshPaths) -> [Finding] {
+    private static func systemWorkloadFindings(_ paths: MeshPaths) -> [Finding] {
         ((try? StoredAlerts(paths))?.status.troubles ?? []).filter { trouble in
             trouble.kind.concernsService && trouble.workload.map(IdentityPattern.meshOwn.matches) == true
         }.map { .bad("mesh", $0.line, fix: "see mesh logs \($0.name) on \($0.host)") }

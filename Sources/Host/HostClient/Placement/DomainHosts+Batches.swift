@@ -39,16 +39,17 @@ extension DomainHosts {
 
     /// Returns the timestamp that a batch of these orders would get. If two batches are concurrent, the later one wins for all
     /// workloads that both name.
-    package func nextTime(for subjects: [PlacementOrder.Subject]) -> WallTime {
-        subjects.map { stamped($0).issuedAt }.max() ?? WallTime.current()
+    package func nextTimestamp(for subjects: [PlacementOrder.Subject]) -> WallTime {
+        subjects.map { makeOrder($0).issuedAt }.max() ?? WallTime.current()
     }
 
     /// Submits a batch of orders.
     ///
-    /// - Parameter given: a timestamp that was chosen in advance; nil for `nextTime`.
+    /// - Parameter given: a timestamp that was chosen in advance; nil for `nextTimestamp`.
     /// - Returns: false, with nothing changed, if a current order differs from the one that its entry expects.
-    package func place(_ entries: [BatchEntry], at given: WallTime? = nil) throws(CommandError) -> Bool {
-        var orders: [PlacementOrder] = entries.map { stamped($0.subject) }
+    package func submitBatch(_ entries: [BatchEntry], at given: WallTime? = nil) throws(CommandError) -> Bool
+    {
+        var orders: [PlacementOrder] = entries.map { makeOrder($0.subject) }
         let time: WallTime = given ?? orders.map(\.issuedAt).max() ?? WallTime.current()
         var requests: [RunnerRequest] = []
         for (index, entry) in entries.enumerated() {
@@ -69,15 +70,15 @@ extension DomainHosts {
                 requests.append(.stageFormer(former))
             }
         }
-        guard try runner.takesBatches() else {
-            return try placeSingly(entries, requests)
+        guard try runner.supportsBatches() else {
+            return try submitOneByOne(entries, requests)
         }
         for request in requests { _ = try runner.ask(request) }
         return try ask(.commit) == .done
     }
 
     /// Submits the orders one at a time, for a `mesh-runner` of an earlier release that doesn't support batches.
-    private func placeSingly(_ entries: [BatchEntry], _ requests: [RunnerRequest]) throws(CommandError)
+    private func submitOneByOne(_ entries: [BatchEntry], _ requests: [RunnerRequest]) throws(CommandError)
         -> Bool
     {
         for entry in entries {

@@ -12,7 +12,7 @@ extension DomainHosts {
     /// Changes the orders of these workloads in one batch.
     ///
     /// - Parameter derive: returns a workload's next order, or nil to leave it as it is.
-    package func change(
+    package func changeOrders(
         _ names: [WorkloadName], at time: WallTime? = nil,
         _ derive: (PlacementOrder) throws -> PlacementOrder.Subject?
     ) throws {
@@ -21,11 +21,12 @@ extension DomainHosts {
             guard let last = try acceptedOrder(.order(name)), last.spec != nil, let next = try derive(last)
             else { continue }
             var entry = BatchEntry(
-                next.continuingLease(of: last.spec, at: VolumeRecords.clock), expecting: last.subject)
+                next.continuingLease(of: last.spec, at: VolumeRecords.currentMilliseconds),
+                expecting: last.subject)
             if next.isStopped { (entry.isPause, entry.isUnstarted) = (last.isPause, last.isUnstarted) }
             entries.append(entry)
         }
-        guard try entries.isEmpty || place(entries, at: time) else {
+        guard try entries.isEmpty || submitBatch(entries, at: time) else {
             throw CommandError.concurrentChange(of: names.map(\.description).joined(separator: ", "))
         }
     }
@@ -52,7 +53,7 @@ extension DomainHosts {
             .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)
         entry.hostKeyID = keyID
         if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRun(of: name) }
-        guard try place([entry]) else { throw CommandError.concurrentChange(of: "the host \(name)") }
+        guard try submitBatch([entry]) else { throw CommandError.concurrentChange(of: "the host \(name)") }
         return settings
     }
 }

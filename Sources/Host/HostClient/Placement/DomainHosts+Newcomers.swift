@@ -40,16 +40,16 @@ extension DomainHosts {
     }
 
     private func silentNewHosts() throws(CommandError) -> [String] {
-        let heard = try all().map(\.hostStatus.host)
+        let heard = try allHosts().map(\.hostStatus.host)
         let silent = newHosts().filter { !heard.contains($0) }
         guard !silent.isEmpty else { return [] }
-        let givenUp = try placed().formerStatuses.map(\.host)
+        let givenUp = try placedWorkloads().formerStatuses.map(\.host)
         let known = KnownHosts.saved(runner.paths)
         return silent.filter { host in
             // The workload names that a host may run arrive with its first announcement. The domain's first host has only `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
-                && (names.allSatisfy { $0 == .everything } || DomainHosts.couldTakePart(running: names))
+                && (names.allSatisfy { $0 == .everything } || DomainHosts.canJoinDeployments(running: names))
         }
     }
 

@@ -9,7 +9,7 @@ import SidecarProtocol
 import Workloads
 
 extension DomainHosts {
-    package func placed() throws(CommandError) -> PlacedWorkloadList {
+    package func placedWorkloads() throws(CommandError) -> PlacedWorkloadList {
         guard case .placed(let list) = try ask(.placed) else { return PlacedWorkloadList() }
         return list
     }

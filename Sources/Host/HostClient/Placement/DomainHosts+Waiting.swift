@@ -36,16 +36,17 @@ extension DomainHosts {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var version = version
         var isTold = false
-        var retirement: RetirementWait?
+        var retirement: ReplacedInstanceWait?
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Outcome? in
-            let view = try view()
+            let view = try placerSnapshot()
             version = version ?? view.specs[name]?.version
-            guard view.specs[name]?.version == version else { return try replaced(name, version) }
+            guard view.specs[name]?.version == version else { return try supersededOutcome(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange, awaitsHealth: awaitsHealth)
             if progress.state == .done {
                 return try outcome(of: name, running: progress.running, view, &retirement, deadline: deadline)
             }
-            if awaitsOnlyLaunch, let found = try launched(name, view), found.count >= progress.wanted {
+            if awaitsOnlyLaunch, let found = try launchedInstances(name, view), found.count >= progress.wanted
+            {
                 // Don't wait for predecessors to exit, because they stay until their successors are healthy, which this command
                 // doesn't wait for.
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
@@ -81,23 +82,25 @@ extension DomainHosts {
                 let says = try waitReason.map { (waitReason) throws(CommandError) in
                     "is waiting " + (try wording(of: waitReason))
                 }
-                Notices.send("mesh: \(name) \(Table.visible(says ?? "is starting"))\n")
+                Notices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
             }
             return nil
         }
     }
 
     /// Returns the instances of the newest version, or nil unless each has executed its program.
-    private func launched(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError) -> [PlacedInstance]?
+    private func launchedInstances(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError)
+        -> [PlacedInstance]?
     {
         let found: [PlacedInstance] = view.newestInstances(of: name)
         for instance in found where instance.claim.flags.isDisjoint(with: [.settled, .failed]) {
             guard instance.claim.flags.contains(.ended) else { return nil }
-            let others: [InstanceStatus]? = try all().first { $0.hostStatus.host == instance.host }?
+            let others: [InstanceStatus]? = try allHosts().first { $0.hostStatus.host == instance.host }?
                 .hostStatus.details.instances
             let rows: [ManagedWorkload] =
                 instance.host == view.hostStatus.host
-                ? try runner.list() : (others ?? []).map { $0.managedWorkload(at: WallTime.current()) }
+                ? try runner.listInstances()
+                : (others ?? []).map { $0.managedWorkload(at: WallTime.current()) }
             // A launcher that can't execute its program exits with 125 to 127.
             guard let code = rows.first(where: { $0.slot == instance.slot })?.exitCode,
                 !(125...127).contains(code)
@@ -113,7 +116,7 @@ extension DomainHosts {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         var failure: String?
         try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
-            let view: HostPlacer = try view()
+            let view: HostPlacer = try placerSnapshot()
             guard !view.isMet(need, byNewest: true) else { return true }
             let reason: WaitReason = .need(need, view.state(of: need, in: scope))
             let hasFailed: Bool = view.newestInstances(of: need.workload).contains {
@@ -141,18 +144,18 @@ extension DomainHosts {
         {
             chain.append(next.workload)
         }
-        return try PendingWorkload.onHome(self).first { chain.contains($0.workload) }
+        return try PendingWorkload.blockedOnHomeHost(self).first { chain.contains($0.workload) }
     }
 
     /// Returns a failure that explains why the order of this version is no longer current.
-    private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
+    private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
         var found: (host: String, setback: DeploymentSetback)?
         // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
         ) {
             () throws(CommandError) in
-            found = try view().setbacks.first { _, setback in
+            found = try placerSnapshot().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.wasOrderReplaced
             }
             return found != nil
@@ -178,7 +181,7 @@ extension DomainHosts {
     /// Waits until no live host has an instance of these workloads.
     package func waitUntilEnded(_ names: [WorkloadName]) throws(CommandError) {
         try runner.wait(deadline: nil) { () throws(CommandError) in
-            try !all().contains { host in
+            try !allHosts().contains { host in
                 host.isAlive && host.hostStatus.assignments.keys.contains { names.contains($0.workload) }
             }
         }
@@ -186,7 +189,7 @@ extension DomainHosts {
 
     /// Returns the unresponsive hosts that were running the workload according to their last status.
     package func silentHosts(running name: WorkloadName) throws(CommandError) -> [String] {
-        try all().filter { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) }.map(\.hostStatus.host)
+        try allHosts().filter { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) }.map(\.hostStatus.host)
             .sorted()
     }
 
@@ -211,10 +214,11 @@ extension DomainHosts {
         case .refused:
             guard scope == .domain else { break }
             if awaitsNewHost(answers) { return nil }
-            reasons += unheard(answers).map { "; \($0) has sent no status" }.joined()
+            reasons += hostsWithoutStatus(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain || hasSettled,
-                let waiting = try PendingWorkload.onHome(self).first(where: { $0.workload == name }),
+                let waiting = try PendingWorkload.blockedOnHomeHost(self).first(where: { $0.workload == name }
+                ),
                 hasSettled || !waiting.isHeld
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
@@ -249,7 +253,7 @@ extension DomainHosts {
         else {
             return waitReason
         }
-        return .need(need, try domain.view().state(of: need, in: .domain))
+        return .need(need, try domain.placerSnapshot().state(of: need, in: .domain))
     }
 }
 

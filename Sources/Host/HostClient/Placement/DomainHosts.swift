@@ -36,25 +36,27 @@ package struct DomainHosts {
     ///   - hasPendingInvites: whether other hosts were just invited.
     package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
-        let isPart = try runner.takesPart()
-        guard isPart || begins && (hasPendingInvites || DomainHosts.couldTakePart(paths)) else { return nil }
+        let isPart = try runner.isInDomain()
+        guard isPart || begins && (hasPendingInvites || DomainHosts.canJoinDeployments(paths)) else {
+            return nil
+        }
         if !isPart { _ = try runner.ask(.takePart) }
-        if begins { ImageHost.begin(runner) }
+        if begins { ImageHost.startServer(runner) }
         self.runner = runner
         scope = .domain
         hasJustBegun = !isPart
-        key = try OperatorKey.own(paths)
+        key = try OperatorKey.loadOrCreate(paths)
     }
 
     /// Returns whether this host has admitted other hosts, or was admitted by another and may run workloads.
-    package static func couldTakePart(_ paths: MeshPaths) -> Bool {
+    package static func canJoinDeployments(_ paths: MeshPaths) -> Bool {
         if let register = FileStatus(paths.hostsFile), register.size > 3 { return true }
         guard let files = try? TrustFiles(paths), !files.hasRootKey else { return false }
-        return couldTakePart(running: files.issuer?.contents.names ?? [])
+        return canJoinDeployments(running: files.issuer?.contents.names ?? [])
     }
 
     /// Returns whether a host that may run `names` takes part in deployments. A host that may run only mesh's own workloads doesn't.
-    static func couldTakePart(running names: [IdentityPattern]) -> Bool {
+    static func canJoinDeployments(running names: [IdentityPattern]) -> Bool {
         names.contains(.meshOwn) && names.count > 1
     }
 
@@ -62,7 +64,7 @@ package struct DomainHosts {
         try runner.ask(scope == .host ? .own(request) : request)
     }
 
-    package func all() throws(CommandError) -> [Host] {
+    package func allHosts() throws(CommandError) -> [Host] {
         guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
         return hosts.compactMap { host in
             (try? HostStatus(canonical: host.hostStatus)).map {
@@ -72,8 +74,8 @@ package struct DomainHosts {
     }
 
     /// Returns a placer (scheduler) with the same knowledge as the runner's, for queries.
-    package func view() throws(CommandError) -> HostPlacer {
-        HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
+    package func placerSnapshot() throws(CommandError) -> HostPlacer {
+        HostPlacer(viewing: try placedWorkloads(), try allHosts().map { ($0.hostStatus, $0.isAlive) })
     }
 
     // MARK: Deployment orders
@@ -89,14 +91,15 @@ package struct DomainHosts {
     }
 
     /// Returns the workloads that still run under an order from a removed host.
-    package func orphans() throws(CommandError) -> Set<WorkloadName> {
+    package func orphanedWorkloads() throws(CommandError) -> Set<WorkloadName> {
         Set(
-            try all().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }.map(
-                \.workload))
+            try allHosts().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }
+                .map(
+                    \.workload))
     }
 
     /// Creates an order for `subject`, with its timestamp and origin.
-    func stamped(_ subject: PlacementOrder.Subject) -> PlacementOrder {
+    func makeOrder(_ subject: PlacementOrder.Subject) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
@@ -121,7 +124,7 @@ package struct DomainHosts {
 
     /// Resolves a workload name as a user typed it. Returns nil if no workload, or more than one, matches.
     package func workload(called text: String) throws(CommandError) -> WorkloadName? {
-        let names = try placed().works.map(\.workload)
+        let names = try placedWorkloads().works.map(\.workload)
         let text = InstanceName(text).workload
         if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
             return exact
@@ -131,9 +134,10 @@ package struct DomainHosts {
     }
 
     /// Waits until this host has heard from the others, shortly after it begins to take part.
-    package func waitUntilHeard() throws(CommandError) {
+    package func waitUntilSynced() throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
-        let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
+        let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !allHosts().isEmpty
+        }
         if isHeard { return try waitForOthers() }
         throw CommandError(
             "timed out waiting for mesh/hosts to start on this host",
@@ -141,7 +145,7 @@ package struct DomainHosts {
     }
 
     /// Returns the domain's other hosts that are missing from `answers`, because they have sent no status.
-    func unheard(_ answers: [HostPlacementReport]) -> [String] {
+    func hostsWithoutStatus(_ answers: [HostPlacementReport]) -> [String] {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 
@@ -159,20 +163,20 @@ package struct DomainHosts {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
-        try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
+        try runner.wait(deadline: deadline) { () throws(CommandError) in try allHosts().count > expected }
     }
 
     /// Returns the domain's hosts if this host's runner is running and takes part in a domain. Doesn't start a runner.
-    package static func running(_ paths: MeshPaths) -> DomainHosts? {
+    package static func connectIfRunning(_ paths: MeshPaths) -> DomainHosts? {
         guard let runner = try? RunnerClient(paths) else { return nil }
         return try? DomainHosts(runner)
     }
 
     /// Starts the runner if needed, and returns the domain's hosts, or only this host if it isn't in a domain.
-    package static func needed(_ directories: MeshDirectories) throws -> DomainHosts {
-        let runner = try RunnerClient.started(directories)
+    package static func connectOrStart(_ directories: MeshDirectories) throws -> DomainHosts {
+        let runner = try RunnerClient.connectOrStart(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
-        try hosts.waitUntilHeard()
+        try hosts.waitUntilSynced()
         try hosts.waitForNewHosts()
         return hosts
     }

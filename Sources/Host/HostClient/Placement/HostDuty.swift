@@ -8,7 +8,7 @@ import Workloads
 /// Queries about a single host of the domain.
 package enum HostDuty {
     package static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
-        let all = try hosts.all()
+        let all = try hosts.allHosts()
         guard let host = all.first(where: { $0.hostStatus.host == name }) else {
             throw CommandError(
                 "no host named \"\(name)\" participates in the domain",
@@ -18,22 +18,22 @@ package enum HostDuty {
     }
 
     /// Returns whether the host was declared permanently off with `mesh hosts drain --off`.
-    package static func isGivenUp(_ name: String, _ hosts: DomainHosts) throws -> Bool {
-        try hosts.placed().formerStatuses.contains { $0.host == name }
-            && !hosts.all().contains { $0.hostStatus.host == name }
+    package static func isDeclaredOff(_ name: String, _ hosts: DomainHosts) throws -> Bool {
+        try hosts.placedWorkloads().formerStatuses.contains { $0.host == name }
+            && !hosts.allHosts().contains { $0.hostStatus.host == name }
     }
 
     /// Throws unless the host participates in the domain, or was declared off with `mesh hosts drain --off`.
     package static func requireKnown(_ name: String, _ hosts: DomainHosts) throws {
-        if try !isGivenUp(name, hosts) { _ = try hostStatus(of: name, hosts) }
+        if try !isDeclaredOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }
 
     package static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
-        try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
+        try hosts.allHosts().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
     /// Returns the workloads that still run on a host. For an unresponsive host, returns only those that run nowhere else.
-    package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+    package static func remainingWorkloads(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(
             try hostStatus(of: host, hosts).assignments.filter { !$0.value.hasFinishedRun }.keys.map(
@@ -43,11 +43,11 @@ package enum HostDuty {
             return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
         }
         let elsewhere = Set(
-            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.assignments.keys.map(\.workload) })
+            try hosts.allHosts().filter(\.isAlive).flatMap { $0.hostStatus.assignments.keys.map(\.workload) })
         return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }
     }
 
-    package static func claims(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+    package static func assignedWorkloads(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         Set(try hostStatus(of: host, hosts).assignments.keys.map(\.workload)).sorted()
     }
 }

@@ -15,21 +15,21 @@ package struct OperatorKey {
 
     /// Returns this host's operator key, or nil if it has none. A host that has the root key creates one automatically, valid for
     /// all workloads.
-    package static func own(_ paths: MeshPaths) throws -> OperatorKey? {
+    package static func loadOrCreate(_ paths: MeshPaths) throws -> OperatorKey? {
         guard let files = try TrustFiles(paths) else { return nil }
-        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        let revoked = StoredPolicies.revokedKeyIDs(paths)
         for directory in paths.keyDirectories where FileStatus(directory + "/placement.cert") != nil {
             let bytes = try FileContent.read(
                 directory + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
-            let key = SigningKeyPair(seed: try KeyFiles.key(directory + "/placement.key"))
+            let key = SigningKeyPair(seed: try KeyFiles.readKey(directory + "/placement.key"))
             if let certificate = try? Certificate(canonical: bytes),
-                objection(certificate, key.publicKey, files.bundle, revoked) == nil
+                invalidityReason(certificate, key.publicKey, files.bundle, revoked) == nil
             {
                 return OperatorKey(key: key, certificate: certificate, bundle: files.bundle)
             }
         }
         guard files.hasRootKey else { return nil }
-        let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
+        let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         return try make(paths, files.bundle, by: root, for: [.everything], days: 365)
     }
 
@@ -37,7 +37,7 @@ package struct OperatorKey {
         _ paths: MeshPaths, _ bundle: TrustBundle, by root: SigningKeyPair, for names: [IdentityPattern],
         days: UInt64
     ) throws -> OperatorKey {
-        let key = try pair(paths)
+        let key = try loadOrCreateKeyPair(paths)
         let certificate = try KeyFiles.certify(
             .placement, key.publicKey, of: bundle, by: root, for: names,
             on: try TrustFiles(paths)?.issuer?.signingKey.keyID, days: days)
@@ -46,12 +46,12 @@ package struct OperatorKey {
     }
 
     /// Returns this host's operator key pair, creating it if it is missing or was revoked.
-    package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
+    package static func loadOrCreateKeyPair(_ paths: MeshPaths) throws -> SigningKeyPair {
         try KeyFiles.signingPair(at: paths.placementKeyFile, paths)
     }
 
     /// Returns why the certificate doesn't currently authorize this key to deploy, or nil if it does.
-    package static func objection(
+    package static func invalidityReason(
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []
     ) -> String? {
@@ -68,7 +68,7 @@ package struct OperatorKey {
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }
 
-    package func mayPlace(_ subject: PlacementOrder.Subject) -> Bool {
+    package func isAuthorized(_ subject: PlacementOrder.Subject) -> Bool {
         let names = certificate.contents.names
         return switch subject {
         case .run(let spec, _, _): names.contains { $0.matches(spec.workload) }
@@ -112,11 +112,11 @@ extension KeyFiles {
         defer { if lock >= 0 { close(lock) } }
         while flock(lock, LOCK_EX) != 0, errno == EINTR {}
         if FileStatus(file) != nil {
-            let pair: SigningKeyPair = SigningKeyPair(seed: try key(file))
-            if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
+            let pair: SigningKeyPair = SigningKeyPair(seed: try readKey(file))
+            if !StoredPolicies.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
         }
-        try replace(file, try random().withUnsafeBytes { Array($0) })
-        return SigningKeyPair(seed: try key(file))
+        try replace(file, try randomKey().withUnsafeBytes { Array($0) })
+        return SigningKeyPair(seed: try readKey(file))
     }
 
     /// Issues a certificate for a policy key or an operator key, signed by a root.
@@ -128,16 +128,16 @@ extension KeyFiles {
     ) throws -> Certificate {
         try CertificateContents(
             operating: kind, in: bundle.trustDomain, key: key, names: names, on: host, at: KeyFiles.now(),
-            for: .seconds(days * 86_400), serial: try KeyFiles.serial()
+            for: .seconds(days * 86_400), serial: try KeyFiles.randomSerial()
         ).signed(by: root)
     }
 
     /// Returns a certificate request for a policy key or an operator key. The request also identifies the key's host if this user
     /// can read the issuer key.
-    package static func request(
+    package static func certificateRequest(
         _ kind: CertificateContents.Kind, _ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths
     ) -> [UInt8] {
-        let issuer = (try? KeyFiles.key(paths.issuerKeyFile)).map { SigningKeyPair(seed: $0) }
+        let issuer = (try? KeyFiles.readKey(paths.issuerKeyFile)).map { SigningKeyPair(seed: $0) }
         return PolicyKeyRequest(
             domain: bundle.id, key: key.publicKey, host: issuer?.publicKey, kind: kind
         ).signed(by: key, on: issuer)

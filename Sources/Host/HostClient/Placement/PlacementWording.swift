@@ -77,7 +77,7 @@ extension DeploymentSetback {
         let back = "; rolled back to the previous version"
         return switch cause {
         case .ended(let end): "\(place)ended with \(end)\(back)"
-        case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
+        case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).prefixedWithColon)\(back)"
         case .overridden(let other):
             "was changed \(place)and on \(other) at the same time; the change from \(other) wins"
         case .notUpdated(let reason): "\(place)couldn't be updated: \(reason)"
@@ -90,20 +90,20 @@ extension DeploymentSetback {
 }
 
 extension DomainHosts {
-    package struct Opinion {
+    package struct HostExplanation {
         package let host: String
         package let says: String
     }
 
     /// Returns, for each host, a user-facing explanation of whether it runs or could run a workload.
-    package func opinions(of name: WorkloadName) throws(CommandError) -> [Opinion] {
-        let view = try view()
+    package func hostExplanations(of name: WorkloadName) throws(CommandError) -> [HostExplanation] {
+        let view = try placerSnapshot()
         var wait = ""
         if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
             wait = ", and waits " + (try wording(of: try resolved(waitReason)))
         }
         return view.hostResponses(to: name).map { answer in
-            Opinion(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
+            HostExplanation(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
         }
     }
 
@@ -136,7 +136,7 @@ extension DomainHosts {
             if isStuck { return try wording(ofFailed: instance) }
             guard instance.claim.flags.contains(.started) else { return "is starting" }
             guard need.condition == .healthy else { return "runs" }
-            return "is starting" + (try details(of: instance)?.health?.reason).behindColon
+            return "is starting" + (try details(of: instance)?.health?.reason).prefixedWithColon
         }
     }
 
@@ -144,18 +144,18 @@ extension DomainHosts {
     package func wording(ofFailed instance: PlacedInstance) throws(CommandError) -> String {
         let kept = try details(of: instance)
         if instance.claim.flags.contains(.unhealthy) {
-            return "is unhealthy" + (kept?.health?.reason).behindColon
+            return "is unhealthy" + (kept?.health?.reason).prefixedWithColon
         }
         return kept.map { "ended with \($0.lastEnd)" } ?? "exited on \(instance.host)"
     }
 
     /// Returns the runner's report of an instance, or nil if the instance is on another host.
     private func details(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
-        guard try placed().host == instance.host else { return nil }
-        return try runner.list().first { $0.slot == instance.slot }
+        guard try placedWorkloads().host == instance.host else { return nil }
+        return try runner.listInstances().first { $0.slot == instance.slot }
     }
 }
 
 extension String? {
-    fileprivate var behindColon: String { flatMap { $0.isEmpty ? nil : ": \($0)" } ?? "" }
+    fileprivate var prefixedWithColon: String { flatMap { $0.isEmpty ? nil : ": \($0)" } ?? "" }
 }

@@ -34,7 +34,7 @@ package struct StoredAlerts {
     }
 
     /// Returns whether this host is in a domain but has no operator key for all workloads, as a manager has.
-    package static func isWithoutRight(_ hosts: DomainHosts?) -> Bool {
+    package static func lacksManagerRights(_ hosts: DomainHosts?) -> Bool {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
     }
 
@@ -48,7 +48,7 @@ package struct StoredAlerts {
                     fix: "run mesh ps to start it; to see why it exited: systemctl status mesh-runner")
             ]
         }
-        guard !StoredAlerts.isWithoutRight(hosts) else {
+        guard !StoredAlerts.lacksManagerRights(hosts) else {
             return [
                 .note(
                     "alerts", "this host is not a manager, so its own alerts aren't sent",
@@ -65,7 +65,7 @@ package struct StoredAlerts {
                 .bad("alerts", "this host can't send alerts without curl", fix: "as root: apt install curl"))
         }
         if status.senders.count == 1, status.behind.isEmpty,
-            (try? hosts?.all().count(where: \.isAlive)) ?? 0 > 1
+            (try? hosts?.allHosts().count(where: \.isAlive)) ?? 0 > 1
         {
             found.append(
                 .note(
@@ -76,11 +76,11 @@ package struct StoredAlerts {
     }
 
     /// Returns a finding for each name in a receiver's `for:` filter that matches no workload, and so lets no alert through.
-    package func emptyFilters(_ runner: RunnerClient) -> [Finding] {
+    package func unmatchedFilterFindings(_ runner: RunnerClient) -> [Finding] {
         let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
         let names =
-            scopes.flatMap { (try? $0.placed().works.map(\.workload)) ?? [] }
-            + scopes.flatMap { (try? $0.all().flatMap(\.hostStatus.details.own)) ?? [] }
+            scopes.flatMap { (try? $0.placedWorkloads().works.map(\.workload)) ?? [] }
+            + scopes.flatMap { (try? $0.allHosts().flatMap(\.hostStatus.details.own)) ?? [] }
         return settings.receivers.flatMap { receiver in
             receiver.names.filter { filter in !names.contains { AlertReceiver.filter(filter, matches: $0) } }
                 .map {
@@ -97,7 +97,7 @@ package struct StoredAlerts {
         let runner = try? RunnerClient(paths)
         let found =
             alerts.findings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
-            + (runner.map(alerts.emptyFilters) ?? [])
+            + (runner.map(alerts.unmatchedFilterFindings) ?? [])
         return found.isEmpty ? [.ok("alerts", alerts.summary)] : found
     }
 
@@ -110,7 +110,7 @@ package struct StoredAlerts {
 
 extension AlertCondition {
     /// The alert as a line of a list.
-    package var line: String { Table.visible("\(title)\(name.isEmpty ? "" : " on \(host)"): \(text)") }
+    package var line: String { Table.sanitized("\(title)\(name.isEmpty ? "" : " on \(host)"): \(text)") }
 }
 
 extension AlertReceiver {

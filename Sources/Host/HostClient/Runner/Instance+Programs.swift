@@ -16,11 +16,11 @@ extension Instance {
     }
 
     package static func directory(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
-        directories(in: paths).first { launch(in: $0)?.process == UInt64(launcher) }
+        directories(in: paths).first { launcherRecord(in: $0)?.process == UInt64(launcher) }
     }
 
     /// The instance's launcher process and its start time, in milliseconds since 1970.
-    static func launch(in directory: String) -> (process: UInt64, begun: UInt64)? {
+    static func launcherRecord(in directory: String) -> (process: UInt64, begun: UInt64)? {
         guard let record = try? FileContent.read(directory + "/launch", atMost: 4096),
             let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned
         else { return nil }
@@ -31,7 +31,7 @@ extension Instance {
     /// runner may renumber running instances.
     var number: UInt32? {
         guard let paths, let name = try? WorkloadName(argument: workload),
-            let launcher = Instance.launch(in: directory)?.process
+            let launcher = Instance.launcherRecord(in: directory)?.process
         else { return nil }
         let parent = FilePath.directory(of: paths.managedDirectory(name))
         for entry in FileBytes.names(in: parent) where InstanceName(entry).workload == name.name {
@@ -42,5 +42,5 @@ extension Instance {
     }
 
     /// A name that identifies only this instance, such as `shop/web.2`.
-    package var title: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
+    package var uniqueName: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
 }

@@ -31,13 +31,13 @@ package enum ReservedNamespace {
     /// another workload.
     ///
     /// - Parameter sources: the source file of each workload.
-    package static func intruders(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
+    package static func userWorkloads(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
         let found = sources.filter { IdentityPattern.meshOwn.matches($0.key) && $0.value.hasPrefix("/") }
         return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
     }
 
-    package static func intruders(among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<WorkloadName> {
-        intruders(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
+    package static func userWorkloads(among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<WorkloadName> {
+        userWorkloads(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
     }
 
     /// Returns the `mesh check` finding about users' workloads in the reserved namespace.
@@ -45,7 +45,7 @@ package enum ReservedNamespace {
         let specs = StoredOrders.specs(in: paths).filter {
             $0.value.decodedConfiguration?.isPortRelay != true
         }
-        let names = intruders(among: specs.mapValues(\.source)).sorted().map(\.description)
+        let names = userWorkloads(among: specs.mapValues(\.source)).sorted().map(\.description)
         guard !names.isEmpty else { return [] }
         return [
             .bad(

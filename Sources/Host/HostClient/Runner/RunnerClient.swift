@@ -11,7 +11,7 @@ import Workloads
 package final class RunnerClient {
     /// The paths as resolved once the runner is serving, because its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
-    /// The connection to the runner; nil after `hangUp`.
+    /// The connection to the runner; nil after `disconnect`.
     private var line: Line?
     /// Cached responses, keyed by request; nil while caching is off.
     private var answers: [[UInt8]: RunnerAnswer]?
@@ -37,7 +37,7 @@ package final class RunnerClient {
 
     /// Closes the connection, so that a long-running command doesn't occupy one of the runner's few client slots. The next
     /// request reconnects.
-    package func hangUp() { line = nil }
+    package func disconnect() { line = nil }
 
     /// Prevents this process and its children from starting a runner, so that an open web page doesn't restart one that was stopped.
     package static func forbidStart() { setenv(noStartName, "1", 1) }
@@ -45,37 +45,41 @@ package final class RunnerClient {
     private static let noStartName = "MESH_STARTS_NO_RUNNER"
 
     /// Connects to the runner, starting it if necessary.
-    package static func started(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
-        if let client = try current(directories.paths) { return client }
+    package static func connectOrStart(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
+        if let client = try connectIfCompatible(directories.paths) { return client }
         guard getenv(noStartName) == nil else {
             throw CommandError("mesh-runner isn't running", fix: "run mesh ps on the host to start it")
         }
         let hadNode = try NodeQuery(directories.paths) != nil
-        let client = try begun(directories)
+        let client = try startAndConnect(directories)
         // Restart the node, because a first runner stops the login session's node and other hosts may be waiting for it.
         if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNode(directories) }
         return client
     }
 
     /// Replaces a runner of 0.3.0 or earlier, which doesn't support batches of orders.
-    package static func replaceIfEarlier(_ directories: MeshDirectories) throws(CommandError) {
+    package static func replaceIfOutdated(_ directories: MeshDirectories) throws(CommandError) {
         guard try RunnerClient(directories.paths) != nil,
-            try current(directories.paths, knowing: .own(.commit)) == nil
+            try connectIfCompatible(directories.paths, knowing: .own(.commit)) == nil
         else { return }
-        _ = try started(directories)
+        _ = try connectOrStart(directories)
     }
 
     /// Connects to a runner that supports `request`, or returns nil if there is none. A runner that doesn't support it is
     /// terminated; its programs keep running, and the next runner adopts them.
-    private static func current(_ paths: MeshPaths, knowing request: RunnerRequest = .own(.orderAfter("~")))
+    private static func connectIfCompatible(
+        _ paths: MeshPaths, knowing request: RunnerRequest = .own(.orderAfter("~"))
+    )
         throws(CommandError) -> RunnerClient?
     {
         guard let client = try RunnerClient(paths), let line = client.line else { return nil }
-        let process = line.connection.peer
+        let process = line.connection.peerProcess
         line.connection.send(request.encoded())
         // A runner of an earlier release closes the connection on an unknown request.
         guard line.connection.receive(within: 30) == .end else { return client }
-        guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
+        guard let process, let again = try RunnerClient(paths), (try? again.listInstances()) != nil else {
+            return nil
+        }
         kill(process, SIGTERM)
         for _ in 0..<1_000 where FileStatus(paths.runnerSocket) != nil && kill(process, 0) == 0 {
             usleep(10_000)
@@ -83,8 +87,8 @@ package final class RunnerClient {
         return nil
     }
 
-    private static func begun(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
-        if StartAtBoot().startUnit() {
+    private static func startAndConnect(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
+        if RunnerBootUnit().startUnit() {
             // Poll, because systemd doesn't wait until the runner is listening.
             for _ in 0..<500 {
                 if let client = try RunnerClient(directories.paths) { return client }
@@ -104,23 +108,24 @@ package final class RunnerClient {
     package static func connectIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
         -> RunnerClient?
     {
-        if let client = try current(directories.paths) { return client }
+        if let client = try connectIfCompatible(directories.paths) { return client }
         let directoryPaths = [directories.paths.managedDirectory, directories.paths.ordersDirectory(.host)]
-        return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty } ? nil : try started(directories)
+        return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty }
+            ? nil : try connectOrStart(directories)
     }
 
     /// Returns whether the runner supports batches of orders. A runner of 0.3.0 or earlier closes the connection on an empty batch.
-    func takesBatches() throws(CommandError) -> Bool {
+    func supportsBatches() throws(CommandError) -> Bool {
         if line == nil { line = try Line(paths) }
         line?.connection.send(RunnerRequest.own(.commit).encoded())
         let answer = line?.connection.receive(within: 30)
         if case .frame? = answer { return true }
-        hangUp()
+        disconnect()
         return answer != .end
     }
 
     /// Caches all responses from now on. Intended for read-only commands that don't wait for a change.
-    package func keepAnswers() { answers = [:] }
+    package func enableResponseCache() { answers = [:] }
 
     package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
         let bytes = request.encoded()
@@ -142,12 +147,12 @@ package final class RunnerClient {
     }
 
     /// Returns whether this host takes part in a multi-host domain.
-    package func takesPart() throws(CommandError) -> Bool {
+    package func isInDomain() throws(CommandError) -> Bool {
         guard case .order(let order) = try ask(.own(.order(.domainStore))) else { return false }
         return order != nil
     }
 
-    package func list() throws(CommandError) -> [ManagedWorkload] {
+    package func listInstances() throws(CommandError) -> [ManagedWorkload] {
         guard case .list(let kept) = try ask(.list) else { return [] }
         return kept
     }
@@ -157,13 +162,13 @@ package final class RunnerClient {
         // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
-        guard let program = ProgramSearch.own("mesh-runner") else {
+        guard let program = ProgramSearch.findMeshProgram("mesh-runner") else {
             throw CommandError(
                 "mesh-runner was not found next to mesh or on the PATH",
                 fix: "install all of mesh's programs together")
         }
         var start = ChildProcess([program, "--detach"])
-        start.variables = SecretSources.lastingVariables
+        start.variables = SecretSources.environmentWithoutSecrets
         let status = start.run() ?? -1
         guard status >= 0 else {
             throw CommandError(

@@ -17,29 +17,31 @@ package enum StoredOrders {
     /// Returns the spec that was last applied under this name. A local order takes precedence over the domain's.
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         OrderScope.allCases.lazy.compactMap { order(PlacementOrder.key(of: name), $0, in: paths)?.spec }.first
-            ?? WorkloadSpec.kept(name, in: paths)
+            ?? WorkloadSpec.stored(name, in: paths)
     }
 
     /// Whether this host's operator key signed the domain's order for the workload.
     package static func isSignedHere(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
         let file = paths.orderFile(PlacementOrder.key(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
-            let key = try? OperatorKey.own(paths)
+            let key = try? OperatorKey.loadOrCreate(paths)
         else { return false }
         return PlacementOrder.certificate(of: bytes)?.signingKey == key.certificate.signingKey
     }
 
     /// Returns the images of all current orders, of the previous orders, and of this host's instances.
-    package static func images(in paths: MeshPaths) -> [ImageDigests] { versions(in: paths).map(\.images) }
+    package static func images(in paths: MeshPaths) -> [ImageDigests] {
+        currentAndPreviousSpecs(in: paths).map(\.images)
+    }
 
     /// Returns the specs of all current orders, of the previous orders, and of this host's instances.
-    package static func versions(in paths: MeshPaths) -> [WorkloadSpec] {
+    package static func currentAndPreviousSpecs(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.key(of: name)
             let specs = OrderScope.allCases.flatMap { scope in
                 [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.spec }
             }
-            return (specs + [WorkloadSpec.kept(name, in: paths)]).compactMap { $0 }
+            return (specs + [WorkloadSpec.stored(name, in: paths)]).compactMap { $0 }
         }
     }
 
@@ -49,7 +51,7 @@ package enum StoredOrders {
         for namespace in FileBytes.names(in: paths.managedDirectory) {
             for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                specs[workload] = WorkloadSpec.kept(workload, in: paths)
+                specs[workload] = WorkloadSpec.stored(workload, in: paths)
             }
         }
         for scope in [OrderScope.domain, .host] {
@@ -64,11 +66,11 @@ package enum StoredOrders {
 
 extension WorkloadSpec {
     /// Returns the stored spec of the workload's first instance on this host, or nil if there is none.
-    package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        kept(in: paths.managedDirectory(workload))
+    package static func stored(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
+        stored(in: paths.managedDirectory(workload))
     }
 
-    package static func kept(in directory: String) -> WorkloadSpec? {
+    package static func stored(in directory: String) -> WorkloadSpec? {
         guard let bytes = try? FileContent.read(directory + "/wish", atMost: Limits.runnerFrameBytesMaximum),
             let spec = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0)
         else { return nil }

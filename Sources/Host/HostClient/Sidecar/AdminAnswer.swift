@@ -28,7 +28,7 @@ package struct AdminAnswer: Hashable, Sendable {
     package var text: String { String(decoding: body, as: UTF8.self) }
     package var json: JSON? { JSON(parsing: body) }
 
-    enum Reading: Hashable {
+    enum ParseResult: Hashable {
         case complete(AdminAnswer)
         case incomplete
         case malformed
@@ -42,7 +42,7 @@ package struct AdminAnswer: Hashable, Sendable {
     /// - Parameters:
     ///   - bytes: the bytes received so far.
     ///   - isEnd: whether the other side has closed the connection.
-    static func read(_ bytes: [UInt8], isEnd: Bool) -> Reading {
+    static func read(_ bytes: [UInt8], isEnd: Bool) -> ParseResult {
         guard let (lines, rest) = HTTPMessageHead.split(bytes) else {
             return isEnd || bytes.count > 65_536 ? .malformed : .incomplete
         }
@@ -58,9 +58,9 @@ package struct AdminAnswer: Hashable, Sendable {
 
     private static func body(
         _ rest: ArraySlice<UInt8>, status: Int, length: Int?, isChunked: Bool, isEnd: Bool
-    ) -> Reading {
+    ) -> ParseResult {
         if isChunked {
-            guard let (body, isComplete) = chunks(rest) else { return .malformed }
+            guard let (body, isComplete) = decodeChunks(rest) else { return .malformed }
             if isComplete { return .complete(AdminAnswer(status: status, body: body)) }
             return isEnd ? .malformed : .incomplete
         }
@@ -73,7 +73,7 @@ package struct AdminAnswer: Hashable, Sendable {
 
     /// Decodes a chunked body as far as it was received, and reports whether the last chunk has arrived. Returns nil if the
     /// encoding is invalid.
-    private static func chunks(_ bytes: ArraySlice<UInt8>) -> (body: [UInt8], isComplete: Bool)? {
+    private static func decodeChunks(_ bytes: ArraySlice<UInt8>) -> (body: [UInt8], isComplete: Bool)? {
         var rest = bytes
         var body: [UInt8] = []
         while let lineEnd = rest.firstIndex(of: UInt8(ascii: "\n")) {

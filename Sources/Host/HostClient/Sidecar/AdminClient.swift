@@ -25,12 +25,12 @@ package enum AdminClient {
     /// How long to wait for a sidecar's response, in milliseconds.
     @TaskLocal package static var timeout = 2_000
 
-    package static func ask(_ socket: String, _ request: AdminQuery) -> Result<AdminAnswer, AdminFailure> {
-        ask([(socket, request)])[0]
+    package static func send(_ socket: String, _ request: AdminQuery) -> Result<AdminAnswer, AdminFailure> {
+        send([(socket, request)])[0]
     }
 
     /// Sends the requests concurrently, and returns the responses in the same order.
-    package static func ask(
+    package static func send(
         _ questions: [(socket: String, request: AdminQuery)], timeout: Int = AdminClient.timeout
     ) -> [Result<AdminAnswer, AdminFailure>] {
         var calls: [HTTPClient.Call] = []

@@ -70,7 +70,7 @@ extension Instance {
                 fix: "run this as the user who owns the directory")
         }
         let directories = directories(in: paths)
-        let answers = AdminClient.ask(
+        let answers = AdminClient.send(
             directories.map { ($0 + "/" + MeshPaths.adminSocketName, AdminQuery.get("/status")) })
         var instances: [Instance] = []
         for (directory, answer) in zip(directories, answers) where answer != .failure(.gone) {
@@ -90,25 +90,26 @@ extension Instance {
     /// Returns the directories of all instances, including those that have exited.
     package static func directories(in paths: MeshPaths) -> [String] {
         let own = FileBytes.names(in: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
-        return geteuid() == 0 ? own + ofOtherUsers(paths) : own
+        return geteuid() == 0 ? own + otherUsersDirectories(paths) : own
     }
 
     /// Returns the directories of instances that were started with `user: NAME`. No symlink in them is followed, because those
     /// users control their content.
-    private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
+    private static func otherUsersDirectories(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return FileBytes.names(in: top).flatMap { user -> [String] in
             guard let owner = uid_t(user) else { return [] }
             let instances = "\(top)/\(user)/instances"
             return FileBytes.names(in: instances).map { instances + "/" + $0 }.filter { directory in
                 let socket = directory + "/" + MeshPaths.adminSocketName
-                return isOwn(instances, S_IFDIR, owner) && isOwn(directory, S_IFDIR, owner)
-                    && isOwn(socket, S_IFSOCK, owner)
+                return hasKindAndOwner(instances, S_IFDIR, owner)
+                    && hasKindAndOwner(directory, S_IFDIR, owner)
+                    && hasKindAndOwner(socket, S_IFSOCK, owner)
             }
         }
     }
 
-    private static func isOwn(_ path: String, _ kind: mode_t, _ owner: uid_t) -> Bool {
+    private static func hasKindAndOwner(_ path: String, _ kind: mode_t, _ owner: uid_t) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == kind && status.st_uid == owner
     }
@@ -117,14 +118,15 @@ extension Instance {
     /// prefix of its ID).
     package static func named(_ name: String, in paths: MeshPaths) throws(CommandError) -> [Instance] {
         let all = try all(in: paths)
-        let found = all.filter { $0.isCalled(name) }
+        let found = all.filter { $0.matchesName(name) }
         guard !found.isEmpty else {
-            if case let others = all.filter({ $0.isCalled(InstanceName(name).workload) }), !others.isEmpty {
+            if case let others = all.filter({ $0.matchesName(InstanceName(name).workload) }), !others.isEmpty
+            {
                 throw CommandError(
                     "the instance \"\(name)\" is not running on this host",
-                    fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
+                    fix: "use one of: \(others.map(\.uniqueName).sorted().joined(separator: ", "))")
             }
-            if let redirection = GuestInstance.named(name, in: paths).redirection() { throw redirection }
+            if let redirection = GuestInstance.named(name, in: paths).runsInGuestError() { throw redirection }
             let running = Set(all.map(\.workload)).sorted()
             let near = Spelling.nearest(
                 to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
@@ -144,9 +146,9 @@ extension Instance {
         return found
     }
 
-    package func isCalled(_ text: String) -> Bool {
+    package func matchesName(_ text: String) -> Bool {
         if case let one = InstanceName(text), let wanted = one.number {
-            return isCalled(one.workload) && number == wanted
+            return matchesName(one.workload) && number == wanted
         }
         let name = MeshNames.replacingUnderscores(text)
         return workload == name || workload.hasSuffix("/" + name)
@@ -160,7 +162,7 @@ extension Instance {
     /// Returns the workload that this instance sees at a virtual address, or at the local half of one. The table comes from the
     /// instance's sidecar.
     package func workload(at address: String) -> WorkloadName? {
-        guard let address = Instance.number(address), let table = addressTable else { return nil }
+        guard let address = Instance.parseAddress(address), let table = addressTable else { return nil }
         return table.v4(of: address).flatMap(table.workload(at:))
     }
 
@@ -176,7 +178,7 @@ extension Instance {
             canonical: FileContent.read(path, atMost: Instance.addressesBytesMaximum))
     }
 
-    private static func number(_ text: String) -> IPAddress? {
+    private static func parseAddress(_ text: String) -> IPAddress? {
         var bytes = [UInt8](repeating: 0, count: 16)
         if inet_pton(AF_INET, text, &bytes) == 1 { return IPAddress(Array(bytes.prefix(4))) }
         return inet_pton(AF_INET6, text, &bytes) == 1 ? IPAddress(bytes) : nil

@@ -34,20 +34,20 @@ package enum KeyFiles {
 
     /// Creates a new file with mode 0600. An existing file is never replaced.
     package static func create(_ path: String, _ bytes: [UInt8]) throws(CommandError) {
-        do { try FileBytes.create(path, with: bytes) { handOver($0, at: path) } } catch {
+        do { try FileBytes.create(path, with: bytes) { setOwner($0, at: path) } } catch {
             throw failure(error)
         }
     }
 
     /// Atomically creates or replaces a file, and syncs it to disk.
     package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(CommandError) {
-        do { try FileBytes.replace(path, with: bytes, draft: draft) { handOver($0, at: path) } } catch {
+        do { try FileBytes.replace(path, with: bytes, draft: draft) { setOwner($0, at: path) } } catch {
             throw failure(error)
         }
     }
 
     /// Sets a new file's owner on a best-effort basis. Always returns true.
-    private static func handOver(_ file: Int32, at path: String) -> Bool {
+    private static func setOwner(_ file: Int32, at path: String) -> Bool {
         let owner: uid_t = KeyFiles.owner(of: path)
         guard owner != geteuid() else { return true }
         fchown(file, owner, gid_t.max)
@@ -79,7 +79,7 @@ package enum KeyFiles {
     }
 
     /// Reads a 32-byte key, and throws if other users can access its file.
-    package static func key(_ path: String) throws(CommandError) -> SecretBytes {
+    package static func readKey(_ path: String) throws(CommandError) -> SecretBytes {
         var bytes = try FileContent.read(path, atMost: 33)
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
@@ -91,7 +91,7 @@ package enum KeyFiles {
         return SecretBytes(copying: bytes)
     }
 
-    package static func random() throws(CommandError) -> SecretBytes {
+    package static func randomKey() throws(CommandError) -> SecretBytes {
         var bytes = [UInt8](repeating: 0, count: 32)
         guard getentropy(&bytes, bytes.count) == 0 else {
             throw CommandError(
@@ -101,8 +101,8 @@ package enum KeyFiles {
         return SecretBytes(copying: bytes)
     }
 
-    package static func serial() throws(CommandError) -> UInt64 {
-        try random().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) >> 1 } + 1
+    package static func randomSerial() throws(CommandError) -> UInt64 {
+        try randomKey().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) >> 1 } + 1
     }
 
     /// Returns the current time in whole seconds.

@@ -31,7 +31,7 @@ package struct TrustFiles {
     }
 
     /// Returns the name of this host's trust domain, if it is known.
-    package static func ownDomain(_ paths: MeshPaths) -> String? {
+    package static func trustDomainName(_ paths: MeshPaths) -> String? {
         ((try? TrustFiles(paths)) ?? nil)?.bundle.trustDomain
     }
 }

@@ -15,8 +15,8 @@ extension VolumeGroup {
         "no other host may run it: apply it without --on, or allow more hosts in its hosts: or its constraints"
 
     /// Returns the volume groups of this host's local orders, which have no home host, and those of the domain.
-    package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
-        try local(paths) + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
+    package static func localAndDomainGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
+        try local(paths) + (DomainHosts.connectIfSynced(paths)?.groups() ?? [])
     }
 
     /// Returns the volume groups of this host's local orders.
@@ -31,7 +31,7 @@ extension VolumeGroup {
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
         let view: VolumeView = try hosts.volumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
-        try hosts.change(members.map(\.spec.workload)) { last in
+        try hosts.changeOrders(members.map(\.spec.workload)) { last in
             guard case .run(var spec, let isStopped, let turn) = last.subject,
                 let seen = members.first(where: { $0.spec.workload == spec.workload }),
                 spec.placement.home == seen.spec.placement.home, spec.volumes == seen.spec.volumes,
@@ -52,14 +52,14 @@ extension DomainHosts {
     package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in
-            try all().filter(\.isAlive).map(\.hostStatus).allSatisfy(isCurrent)
+            try allHosts().filter(\.isAlive).map(\.hostStatus).allSatisfy(isCurrent)
         }
     }
 
     package func volumeView() throws(CommandError) -> VolumeView {
-        let list: PlacedWorkloadList = try placed()
+        let list: PlacedWorkloadList = try placedWorkloads()
         let known: [String: KnownHost] = KnownHosts.saved(runner.paths)
-        let hosts: [Host] = try all().map {
+        let hosts: [Host] = try allHosts().map {
             Host(
                 hostStatus: $0.hostStatus, isAlive: $0.isAlive, silence: $0.silence,
                 names: known[$0.hostStatus.host]?.names ?? [])
@@ -81,7 +81,8 @@ extension DomainHosts {
         -> [VolumeGroup]
     {
         var members: [VolumeGroup.Member] = []
-        for work in try placed().works where (scope == .host || !work.homeHost.isEmpty) && isWanted(work) {
+        for work in try placedWorkloads().works
+        where (scope == .host || !work.homeHost.isEmpty) && isWanted(work) {
             guard case .run(let spec, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
                 continue
             }
@@ -96,7 +97,8 @@ extension DomainHosts {
         }
         let groups: [VolumeGroup] = VolumeGroup.all(of: members)
         guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
-        let view = VolumeView(try placed(), hosts: try all(), seen: [:], now: WallTime.currentSeconds())
+        let view = VolumeView(
+            try placedWorkloads(), hosts: try allHosts(), seen: [:], now: WallTime.currentSeconds())
         return groups.flatMap(view.units)
     }
 
@@ -107,7 +109,7 @@ extension DomainHosts {
         let all = try groups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
         guard found.count == 1 else {
-            if let split = try split(of: text) { throw split.error }
+            if let split = try homeConflict(of: text) { throw split.error }
             let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
             throw CommandError(
                 found.isEmpty
@@ -130,15 +132,16 @@ extension DomainHosts {
     /// Returns the conflict if orders name different home hosts for a volume.
     ///
     /// - Parameter text: the volume's name, as for `group(withVolume:)`.
-    package func split(of text: String) throws(CommandError) -> VolumeSplit? {
-        let works: [PlacedWorkloadList.PlacedWorkload] = try placed().works
+    package func homeConflict(of text: String) throws(CommandError) -> VolumeSplit? {
+        let works: [PlacedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
         return VolumeSplit.all(in: works).first { meant == [$0.volume] }
     }
 
     /// Returns the domain's hosts for volume queries, or nil if this host isn't in a domain or hasn't received its state yet.
-    package static func ofVolumes(_ paths: MeshPaths) -> DomainHosts? {
-        guard let hosts = DomainHosts.running(paths), (try? hosts.placed())?.isHeard == true else {
+    package static func connectIfSynced(_ paths: MeshPaths) -> DomainHosts? {
+        guard let hosts = DomainHosts.connectIfRunning(paths), (try? hosts.placedWorkloads())?.isHeard == true
+        else {
             return nil
         }
         return hosts

@@ -39,7 +39,7 @@ package struct LineageRecords {
     }
 
     /// Runs `body` while no other process changes these volumes' records or markers.
-    package func locking<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
+    package func withLock<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
         let directory: String = FilePath.directory(of: file(volume))
         try? PrivateDirectory.make(directory, in: paths)
         let lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -62,7 +62,7 @@ package struct LineageRecords {
         }
     }
 
-    func forget(_ volume: String) {
+    func removeRecord(_ volume: String) {
         unlink(parentLink(of: volume))
         if unlink(file(volume)) == 0 { _ = Durable.syncDirectoryEntry(file(volume)) }
     }

@@ -20,8 +20,8 @@ package struct PendingWorkload {
     package private(set) var isHeld = false
 
     package var text: String {
-        Table.visible("\(workload) waits: \(reason)") + "\n"
-            + advice.map { "  " + Table.visible($0) + "\n" }.joined()
+        Table.sanitized("\(workload) waits: \(reason)") + "\n"
+            + advice.map { "  " + Table.sanitized($0) + "\n" }.joined()
     }
 
     package var json: JSON {
@@ -37,8 +37,8 @@ package struct PendingWorkload {
     package static func all(_ hosts: DomainHosts, of name: WorkloadName? = nil) throws(CommandError)
         -> [PendingWorkload]
     {
-        let list = try hosts.placed()
-        let known = try hosts.all()
+        let list = try hosts.placedWorkloads()
+        let known = try hosts.allHosts()
         // A host that hasn't received the domain's state can't know what is running.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
@@ -54,32 +54,33 @@ package struct PendingWorkload {
             waiting.append(try PendingWorkload(work, known, list, hosts))
         }
         return try waiting
-            + onHome(hosts).filter {
+            + blockedOnHomeHost(hosts).filter {
                 running.contains($0.workload) && (name ?? $0.workload) == $0.workload
             }
     }
 
     /// Returns the services that their home host has accepted but doesn't start.
-    package static func onHome(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+    package static func blockedOnHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         var held: [PendingWorkload] = []
-        for work in try hosts.placed().works where work.shouldRun {
-            guard let volume = try HeldVolume(among: work.volumes, home: work.homeHost, hosts) else {
+        for work in try hosts.placedWorkloads().works where work.shouldRun {
+            guard let volume = try BlockedVolume(among: work.volumes, home: work.homeHost, hosts) else {
                 continue
             }
             held.append(PendingWorkload(work, reason: volume.reason, advice: volume.advice))
             held[held.count - 1].isHeld = true
         }
         return try held
-            + (withoutLease(hosts) + ofSplits(hosts)).filter { other in
+            + (withoutLease(hosts) + blockedByHomeConflict(hosts)).filter { other in
                 !held.contains { $0.workload == other.workload }
             }
     }
 
     /// Returns the services whose home host doesn't create a volume, because another order names a different home host for it.
-    private static func ofSplits(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
-        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placed().works
+    private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload]
+    {
+        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
         let splits: [VolumeSplit] = VolumeSplit.all(in: works)
-        let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.all()
+        let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.allHosts()
         return works.filter(\.shouldRun).compactMap { work in
             guard
                 let lineages = known.first(where: { $0.hostStatus.host == work.homeHost })?.hostStatus.details
@@ -94,10 +95,10 @@ package struct PendingWorkload {
 
     /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
     private static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
-        let list = try hosts.placed()
+        let list = try hosts.placedWorkloads()
         let works = list.works.filter { $0.shouldRun && $0.placement.data.lease != nil }
         guard !works.isEmpty else { return [] }
-        let known = try hosts.all()
+        let known = try hosts.allHosts()
         return works.compactMap { work in
             guard known.contains(where: { $0.hostStatus.host == work.homeHost && $0.isAlive }),
                 let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
@@ -134,7 +135,7 @@ package struct PendingWorkload {
         home = work.homeHost
         let host = known.first { $0.hostStatus.host == work.homeHost }
         guard !work.homeHost.isEmpty, host?.isAlive != true else {
-            let says = try hosts.opinions(of: work.workload).filter {
+            let says = try hosts.hostExplanations(of: work.workload).filter {
                 work.homeHost.isEmpty || $0.host == work.homeHost
             }
             reason =
@@ -174,11 +175,12 @@ package struct PendingWorkload {
         }
         advice =
             takeover
-            + PendingWorkload.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
+            + PendingWorkload.recoveryOptions(
+                work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
     }
 
     /// Returns advice on how to start the workload without its lost home host.
-    private static func ways(
+    private static func recoveryOptions(
         _ work: PlacedWorkloadList.PlacedWorkload, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
         _ startAtBoot: String
     ) -> [String] {
@@ -190,7 +192,7 @@ package struct PendingWorkload {
                 [
                     "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.wording(of: $0)); "
                         + "to start the service there, with that volume empty: "
-                        + "\(command) --accept-age \(copies.typedAge(of: $0)) \(work.workload)"
+                        + "\(command) --accept-age \(copies.acceptAgeArgument(of: $0)) \(work.workload)"
                 ]
             }
             return (newer ?? []) + (partial ?? []) + [
@@ -214,7 +216,7 @@ package struct PendingWorkload {
         return (newer ?? []) + [
             "\(copy.host) has an older copy, which \(copies.wording(of: copy)); "
                 + "to start the service there, without any"
-                + " later writes: \(command) --accept-age \(copies.typedAge(of: copy)) \(work.workload)"
+                + " later writes: \(command) --accept-age \(copies.acceptAgeArgument(of: copy)) \(work.workload)"
         ]
     }
 }

@@ -28,13 +28,13 @@ package struct TakeoverReport {
     /// - Parameter hosts: nil if this host isn't in a domain.
     package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(CommandError) {
         guard group.takesOver else { return nil }
-        let all = try hosts?.all() ?? []
-        guard let hosts, !group.home.isEmpty, case let list = try hosts.placed(),
+        let all = try hosts?.allHosts() ?? []
+        guard let hosts, !group.home.isEmpty, case let list = try hosts.placedWorkloads(),
             let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
-            lease.voters.hosts.count >= 3 || TakeoverReport.shortage(among: all) == nil
+            lease.voters.hosts.count >= 3 || TakeoverReport.voterShortage(among: all) == nil
         else {
             (text, fix) =
-                TakeoverReport.shortage(among: all)
+                TakeoverReport.voterShortage(among: all)
                 ?? (
                     "no takeover: the service is managed only by this host",
                     "apply it on a host with an operator key"
@@ -56,7 +56,8 @@ package struct TakeoverReport {
             fix = "give another host a key: mesh trust operator-key"
         } else if let copy = try hosts.volumeView().successor(of: group), let held = copy.held {
             isReady = true
-            text = "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.age) old now"
+            text =
+                "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
         } else if let host = others.map(\.hostStatus).first(where: {
             !$0.details.copies(of: group.volumes).isEmpty
         }),
@@ -71,7 +72,7 @@ package struct TakeoverReport {
     }
 
     /// Returns the problem and its remedy if too few hosts can vote on a lease, otherwise nil.
-    private static func shortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
+    private static func voterShortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
         let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
         guard hosts.count - earlier.count < 3 else { return nil }
         if hosts.count >= 3 {
@@ -93,7 +94,7 @@ package struct TakeoverReport {
     package static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let wanted = specs.filter { $0.placement.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
-        let shortage = shortage(among: (try? DomainHosts.ofVolumes(paths)?.all()) ?? [])
+        let shortage = voterShortage(among: (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [])
         return wanted.map { spec in
             guard let shortage else {
                 return
@@ -112,8 +113,9 @@ extension VolumeRecord.TakeoverNote {
     package func wording(on host: String) -> String {
         let ago = max(0, WallTime.currentSeconds() - Int(time / 1_000))
         let age = Int((copyAge + 999) / 1_000)
-        return "\(host) took over from \(source) \(Amount.duration(seconds: ago)) ago, with a copy that was"
-            + " \(Amount.duration(seconds: age)) old; later writes stay on \(source)"
+        return
+            "\(host) took over from \(source) \(HumanReadable.duration(seconds: ago)) ago, with a copy that was"
+            + " \(HumanReadable.duration(seconds: age)) old; later writes stay on \(source)"
     }
 
     package var json: JSON {

@@ -12,13 +12,13 @@ extension VolumeCopies {
 
     /// Describes a copy's age, such as `was last in use 12m05s ago` or `is 42s old`.
     package func wording(of copy: Copy) -> String {
-        if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
-        return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
+        if copy.held != nil { return "is \(HumanReadable.duration(seconds: age(of: copy))) old" }
+        return age(of: copy).map { "was last in use \(HumanReadable.duration(seconds: $0)) ago" }
             ?? "was last in use at an unknown time"
     }
 
     /// Returns the age that a user must type to accept a copy, rounded up so that it is still valid some minutes later.
-    package func typedAge(of copy: Copy) -> String {
+    package func acceptAgeArgument(of copy: Copy) -> String {
         guard let age = age(of: copy) else { return VolumeCopies.anyAge }
         if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
         return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
@@ -27,7 +27,7 @@ extension VolumeCopies {
     /// Parses the maximum age of a copy that the user accepts.
     package static func consent(toAge text: String) throws(CommandError) -> Succession.Consent {
         if text == anyAge { return .older(seconds: nil) }
-        let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in
+        let duration = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.duration(text)
         }
         return .older(seconds: Int(duration.milliseconds / 1_000))

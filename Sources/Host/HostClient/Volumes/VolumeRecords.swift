@@ -17,7 +17,7 @@ package struct VolumeRecords {
     }
 
     /// The current time in milliseconds since 1970.
-    package static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
+    package static var currentMilliseconds: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     package var all: [VolumeRecord] {
         FileBytes.names(in: paths.volumeRecordsDirectory).filter { !$0.contains(".") }.compactMap { name in
@@ -59,9 +59,9 @@ package struct VolumeRecords {
     }
 
     /// Deletes a volume's records. Called when the volume was deleted, or has content that no deployment order knows of.
-    package func forget(_ volume: String) {
+    package func removeRecords(_ volume: String) {
         unlink(paths.frozenMarkerFile(of: volume))
-        LineageRecords(paths: paths).forget(volume)
+        LineageRecords(paths: paths).removeRecord(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }
 
@@ -72,7 +72,7 @@ package struct VolumeRecords {
 
 extension VolumeRecord {
     /// The record's age as text, such as `42s`.
-    package var age: String {
-        Amount.duration(seconds: max(0, WallTime.currentSeconds() - Int(time / 1_000)))
+    package var ageText: String {
+        HumanReadable.duration(seconds: max(0, WallTime.currentSeconds() - Int(time / 1_000)))
     }
 }

@@ -17,5 +17,5 @@ package struct CommandError: Error, Equatable {
 }
 
 extension CommandError: CustomStringConvertible {
-    package var description: String { Table.visible(fix.isEmpty ? what : "\(what); \(fix)") }
+    package var description: String { Table.sanitized(fix.isEmpty ? what : "\(what); \(fix)") }
 }

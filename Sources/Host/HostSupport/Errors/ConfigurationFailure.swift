@@ -30,6 +30,6 @@ package struct ConfigurationFailure: Error, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        problems.map { Table.visible("\($0.file ?? file):\($0.line): \($0.error)") }.joined(separator: "\n")
+        problems.map { Table.sanitized("\($0.file ?? file):\($0.line): \($0.error)") }.joined(separator: "\n")
     }
 }

@@ -8,7 +8,7 @@ import SystemIO
 
 package final class DirectoryWatch {
     /// The reason why changes can't be tracked.
-    package struct Obstacle: Error {
+    package struct WatchError: Error {
         package let reason: CommandError
     }
 
@@ -33,7 +33,7 @@ package final class DirectoryWatch {
     private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
 
     /// The number of watches that mesh may use: half of the user's limit, because other programs need some.
-    package static var allowance: Int {
+    package static var watchBudget: Int {
         let limit = FileBytes.text("/proc/sys/fs/inotify/max_user_watches")
         return (limit.flatMap { Int($0.filter(\.isNumber)) } ?? 8_192) / 2
     }
@@ -42,7 +42,7 @@ package final class DirectoryWatch {
         self.watchesMaximum = watchesMaximum
         descriptor = inotify_init1(O_NONBLOCK | O_CLOEXEC)
         guard descriptor >= 0 else {
-            throw Obstacle(
+            throw WatchError(
                 reason: CommandError(
                     "cannot watch the volume's directories: \(errorText(errno))",
                     fix: "raise the sysctl fs.inotify.max_user_instances"))
@@ -61,7 +61,7 @@ package final class DirectoryWatch {
         let number = inotify_add_watch(descriptor, "/proc/self/fd/\(directory)", DirectoryWatch.events)
         if number >= 0 { nodes[number] = node }
         guard number >= 0, nodes.count <= watchesMaximum else {
-            throw Obstacle(
+            throw WatchError(
                 reason: CommandError(
                     "cannot watch more than \(min(nodes.count, watchesMaximum)) of the volume's directories",
                     fix: "raise the sysctl fs.inotify.max_user_watches to twice the number of directories"))
@@ -105,7 +105,7 @@ package final class DirectoryWatch {
     }
 
     /// Returns the changes since the last call, or nil if some events were lost.
-    package func take() -> [UInt64: Set<[UInt8]>]? {
+    package func takeChanges() -> [UInt64: Set<[UInt8]>]? {
         drain()
         defer { (changes, count, isLost) = ([:], 0, false) }
         return isLost ? nil : changes
@@ -125,7 +125,7 @@ package final class DirectoryWatch {
             let holder = above.reversed().max { $0.prefix.count < $1.prefix.count }
             for type in [holder?.entry.type ?? "an unknown file system"] + beneath.map(\.entry.type) {
                 guard !localTypes.contains(type) else { continue }
-                throw Obstacle(
+                throw WatchError(
                     reason: CommandError(
                         "cannot watch the volume's files: \(type) doesn't report all changes",
                         fix: "keep the volume on a local disk"))

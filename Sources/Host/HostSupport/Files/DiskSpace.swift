@@ -4,16 +4,18 @@ import SystemIO
 /// Checks free disk space, so that snapshots never use up the last space on a disk, which a database may need.
 package enum DiskSpace {
     /// Throws unless `bytes` fit while leaving a reserve free: a twentieth of the disk, or 1 GiB if that is less.
-    package static func need(_ bytes: Int, at directory: String) throws {
-        guard let (free, spare) = measure(directory) else { throw failure(directory) }
+    package static func requireSpace(_ bytes: Int, at directory: String) throws {
+        guard let (free, spare) = measure(directory) else { throw writeError(directory) }
         guard bytes > 0, free - bytes < spare else { return }
         throw CommandError(
-            "not enough disk space: \(Amount.bytes(free)) free, \(Amount.bytes(bytes + spare)) needed",
+            "not enough disk space: \(HumanReadable.bytes(free)) free, \(HumanReadable.bytes(bytes + spare)) needed",
             fix: "free disk space at \(directory)")
     }
 
-    /// Returns the largest size that `need` accepts; negative if the free space is already below the reserve.
-    package static func room(at directory: String) -> Int? { measure(directory).map { $0.free - $0.spare } }
+    /// Returns the largest size that `requireSpace` accepts; negative if the free space is already below the reserve.
+    package static func availableBytes(at directory: String) -> Int? {
+        measure(directory).map { $0.free - $0.spare }
+    }
 
     private static func measure(_ directory: String) -> (free: Int, spare: Int)? {
         var disk = statvfs()
@@ -25,17 +27,17 @@ package enum DiskSpace {
     }
 
     /// Returns the error for a failed write with the errno `code`.
-    package static func failure(_ path: String, code: Int32 = errno) -> CommandError {
+    package static func writeError(_ path: String, code: Int32 = errno) -> CommandError {
         CommandError("cannot write \(path): \(errorText(code))", fix: "check the free disk space")
     }
 
     /// Flushes the whole file system that contains `directory` to disk.
-    package static func sync(_ directory: String) throws {
-        guard Durable.syncFileSystem(of: directory) else { throw failure(directory) }
+    package static func syncFileSystem(_ directory: String) throws {
+        guard Durable.syncFileSystem(of: directory) else { throw writeError(directory) }
     }
 
     /// Flushes one file or directory to disk.
-    package static func syncOne(_ path: String) throws {
-        guard Durable.sync(path) else { throw failure(path) }
+    package static func syncFile(_ path: String) throws {
+        guard Durable.sync(path) else { throw writeError(path) }
     }
 }

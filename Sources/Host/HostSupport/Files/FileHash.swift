@@ -51,7 +51,7 @@ package struct FileHash {
     }
 
     /// Hashes an open file from its start, without moving its offset.
-    package static func of(_ file: Int32) -> String {
+    package static func hexDigest(_ file: Int32) -> String {
         var hash: FileHash = FileHash()
         var buffer: [UInt8] = [UInt8](repeating: 0, count: 1 << 18)
         var offset: off_t = 0

@@ -10,7 +10,7 @@ package enum FilePath {
 
 extension [UInt8] {
     /// The bytes as a NUL-terminated C string, which needn't be UTF-8.
-    package var terminated: [CChar] { map { CChar(truncatingIfNeeded: $0) } + [0] }
+    package var nulTerminated: [CChar] { map { CChar(truncatingIfNeeded: $0) } + [0] }
 }
 
 extension FilePath {

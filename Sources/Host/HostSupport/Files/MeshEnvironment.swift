@@ -9,7 +9,7 @@ extension MeshPaths {
     package static func current() -> MeshPaths { current(without: []) }
 
     /// Returns whether these environment variables change mesh's directories from those of a systemd unit, which runs without them.
-    package static func areChanged(by variables: [String]) -> Bool {
+    package static func areOverridden(by variables: [String]) -> Bool {
         current() != current(without: variables)
     }
 

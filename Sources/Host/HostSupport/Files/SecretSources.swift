@@ -18,18 +18,20 @@ package enum SecretSources {
     private static let hidden = Mutex<Set<String>>([])
 
     /// Returns a command's cached output, or nil if it hasn't run.
-    package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
+    package static func cachedOutput(_ command: SecretCommand) -> [UInt8]? {
+        outputs.withLock { $0[command] }
+    }
 
     /// The outputs of all commands that have run.
     package static var all: [SecretCommand: [UInt8]] { outputs.withLock { $0 } }
 
     /// Caches the output of a command that ran on another machine, so that it isn't run here.
-    package static func take(_ output: [UInt8], of command: SecretCommand) {
+    package static func cacheOutput(_ output: [UInt8], of command: SecretCommand) {
         outputs.withLock { $0[command] = output }
     }
 
     package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
-        if let known = known(command) { return known }
+        if let known = cachedOutput(command) { return known }
         let (status, output) = try run(command)
         let fix = "run the command manually, and see docs/guides/secrets.md"
         let problem: String? =
@@ -63,14 +65,14 @@ package enum SecretSources {
 
     // MARK: Masking secrets
 
-    package static func hide(_ value: String) {
+    package static func registerForMasking(_ value: String) {
         guard value.utf8.count >= hiddenBytesMinimum else { return }
         // Also mask the first 80 characters, because messages quote only the beginning of a long value.
         hidden.withLock { $0.formUnion([value, String(value.prefix(80))]) }
     }
 
     /// Masks the value in `NAME=value`, `name: value`, `- value`, or a line of a longer text.
-    package static func hide(valueIn line: Substring) {
+    package static func registerForMasking(valueIn line: Substring) {
         var value = line.hasPrefix("- ") ? line.dropFirst(2) : line
         let joints = ["=", ": "].compactMap { value.firstRange(of: $0) }
         if let joint = joints.min(by: { $0.lowerBound < $1.lowerBound }) {
@@ -78,7 +80,7 @@ package enum SecretSources {
         }
         while let first = value.first, "\"' ".contains(first) { value.removeFirst() }
         while let last = value.last, "\"', ".contains(last) { value.removeLast() }
-        hide(String(value))
+        registerForMasking(String(value))
     }
 
     /// Returns `text` with the secret values masked, including quoted fragments of them.
@@ -95,7 +97,7 @@ package enum SecretSources {
     }
 
     /// The environment for a process that outlives this one: this process's variables, without those that unlock a secret store.
-    package static var lastingVariables: [String] {
+    package static var environmentWithoutSecrets: [String] {
         let keys = [
             "SOPS_AGE_KEY=", "OP_SESSION_", "OP_SERVICE_ACCOUNT_TOKEN=", "BW_SESSION=", "VAULT_TOKEN=",
         ]

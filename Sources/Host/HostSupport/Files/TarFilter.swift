@@ -54,7 +54,7 @@ package struct TarFilter {
     }
 
     /// Consumes input, and appends the validated part of the stream to `output`, even if a later entry is rejected.
-    package mutating func take(_ bytes: ArraySlice<UInt8>, into output: inout [UInt8]) throws(Refusal) {
+    package mutating func filter(_ bytes: ArraySlice<UInt8>, into output: inout [UInt8]) throws(Refusal) {
         var rest: ArraySlice<UInt8> = bytes
         while !rest.isEmpty, !hasEnded {
             if remaining > 0 {
@@ -68,7 +68,7 @@ package struct TarFilter {
             rest = rest.dropFirst(part.count)
             guard try pending.count == neededBytes() else { continue }
             defer { pending = [] }
-            try takePending(into: &output)
+            try processHeader(into: &output)
         }
     }
 
@@ -90,7 +90,7 @@ package struct TarFilter {
         return TarHeader.blockBytes + TarHeader.padded(header.size)
     }
 
-    private mutating func takePending(into output: inout [UInt8]) throws(Refusal) {
+    private mutating func processHeader(into output: inout [UInt8]) throws(Refusal) {
         guard var header = try TarHeader(pending) else {
             hasEnded = true
             return
@@ -110,8 +110,8 @@ package struct TarFilter {
         case .file: remaining = TarHeader.padded(header.size)
         case .directory:
             let isParentThere: Bool = path.isEmpty || directories[Array(path.dropLast())] == true
-            let exists: Bool = isParentThere && options.hasDirectory(received(path))
-            guard exists || !isParentThere || !options.hasFile(received(path)) else {
+            let exists: Bool = isParentThere && options.hasDirectory(outputPath(path))
+            guard exists || !isParentThere || !options.hasFile(outputPath(path)) else {
                 throw Refusal(reason: "a directory would replace the file \(TarFilter.text(name(of: path)))")
             }
             directories[path] = exists
@@ -155,12 +155,12 @@ package struct TarFilter {
         return Array(parts.dropFirst(top.count))
     }
 
-    private func received(_ path: Path) -> Path {
+    private func outputPath(_ path: Path) -> Path {
         ((options.newName ?? options.name).map { [$0] } ?? []) + path
     }
 
     private func name(of path: Path) -> [UInt8] {
         let start: Path = options.hasBareNames && options.name != nil ? [] : [TarFilter.dot]
-        return Array((start + received(path)).joined(separator: [TarFilter.slash]))
+        return Array((start + outputPath(path)).joined(separator: [TarFilter.slash]))
     }
 }

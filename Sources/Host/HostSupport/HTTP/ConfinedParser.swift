@@ -47,5 +47,5 @@ package protocol ParsedRequest {
 }
 
 extension ParsedRequest {
-    package var isReading: Bool { method == "GET" || method == "HEAD" }
+    package var isReadOnlyMethod: Bool { method == "GET" || method == "HEAD" }
 }

@@ -21,16 +21,16 @@ package struct HTTPRequest: Equatable {
         }
         method = request.method
         headers = message.fields
-        let (place, parameters) = HTTPRequest.halves(ArraySlice(request.target.utf8), at: "?")
+        let (place, parameters) = HTTPRequest.splitOnce(ArraySlice(request.target.utf8), at: "?")
         path = place.split(separator: UInt8(ascii: "/")).map(HTTPRequest.decoded)
         for parameter in parameters.split(separator: UInt8(ascii: "&")) {
             let spaced = parameter.map { $0 == UInt8(ascii: "+") ? UInt8(ascii: " ") : $0 }
-            let (name, value) = HTTPRequest.halves(spaced[...], at: "=")
+            let (name, value) = HTTPRequest.splitOnce(spaced[...], at: "=")
             query[HTTPRequest.decoded(name)] = HTTPRequest.decoded(value)
         }
     }
 
-    private static func halves(
+    private static func splitOnce(
         _ bytes: ArraySlice<UInt8>, at joint: Unicode.Scalar
     ) -> (ArraySlice<UInt8>, ArraySlice<UInt8>) {
         guard let index = bytes.firstIndex(of: UInt8(ascii: joint)) else { return (bytes, []) }

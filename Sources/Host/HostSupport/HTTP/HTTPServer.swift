@@ -61,7 +61,11 @@ package struct HTTPServer {
             let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
                 close(listener)
                 guard getppid() == server else { return 0 }
-                if children < connectionsMaximum { answer(connection) } else { refuse(connection) }
+                if children < connectionsMaximum {
+                    answer(connection)
+                } else {
+                    sendServiceUnavailable(connection)
+                }
                 return 0
             }
             if child != nil { children += 1 }
@@ -69,7 +73,7 @@ package struct HTTPServer {
         }
     }
 
-    private func refuse(_ connection: Int32) {
+    private func sendServiceUnavailable(_ connection: Int32) {
         HTTPServer.answer(connection) { (_: HTTPRequest) in
             .text(.unavailable, "too many open connections (limit \(connectionsMaximum)); close a connection")
         }

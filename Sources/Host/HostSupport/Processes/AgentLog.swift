@@ -4,6 +4,7 @@ import SystemIO
 /// The host agent's log, to which its jobs write as well.
 package enum AgentLog {
     package static func write(_ line: String) {
-        Notices.send(Table.visible("\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(line)") + "\n")
+        Notices.send(
+            Table.sanitized("\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(line)") + "\n")
     }
 }

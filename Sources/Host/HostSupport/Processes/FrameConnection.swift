@@ -4,7 +4,7 @@ import Glibc
 import SystemIO
 
 package struct FrameConnection: ~Copyable {
-    package enum Reading: Equatable {
+    package enum ReadResult: Equatable {
         case frame([UInt8])
         /// The peer has closed the connection.
         case end
@@ -33,7 +33,7 @@ package struct FrameConnection: ~Copyable {
     deinit { close(descriptor) }
 
     /// The process that listens at the other end.
-    package var peer: pid_t? {
+    package var peerProcess: pid_t? {
         Socket.peerCredentials(of: descriptor).flatMap { $0.process > 1 ? $0.process : nil }
     }
 
@@ -47,7 +47,7 @@ package struct FrameConnection: ~Copyable {
     }
 
     /// Waits up to `seconds` for the next frame.
-    package func receive(within seconds: Int) -> Reading {
+    package func receive(within seconds: Int) -> ReadResult {
         let stream = FramedStream(descriptor: descriptor)
         do { return .frame(try stream.read(atMost: frameBytesMaximum, milliseconds: seconds * 1_000)) } catch
         {

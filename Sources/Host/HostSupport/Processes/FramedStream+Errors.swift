@@ -14,14 +14,14 @@ extension FramedStream {
     }
 
     package func send(_ body: [UInt8]) throws {
-        do { try write(body) } catch { throw FramedStream.explained(error) }
+        do { try write(body) } catch { throw FramedStream.commandError(error) }
     }
 
     package func receive(atMost limit: Int) throws -> [UInt8] {
-        do { return try read(atMost: limit) } catch { throw FramedStream.explained(error) }
+        do { return try read(atMost: limit) } catch { throw FramedStream.commandError(error) }
     }
 
-    private static func explained(_ failure: Failure) -> CommandError {
+    private static func commandError(_ failure: Failure) -> CommandError {
         switch failure {
         case .timedOut: .silence
         case .closed, .truncated: CommandError("the connection was lost", fix: "see mesh hosts")

@@ -15,7 +15,7 @@ package enum ProgramSearch {
     }
 
     /// Finds one of mesh's own programs: beside this executable, else on the PATH.
-    package static func own(_ name: String) -> String? {
+    package static func findMeshProgram(_ name: String) -> String? {
         let near = ownDirectory + "/" + name
         if isProgram(near) { return near }
         return find(name, directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
@@ -37,8 +37,8 @@ package enum ProgramSearch {
 
     package static var hasCurl: Bool { ProgramSearch.find("curl", directory: "/", searchPath: "") != nil }
 
-    package static func installed(_ name: String = "mesh") throws(CommandError) -> String {
-        guard let program = ProgramSearch.own(name) else {
+    package static func requireMeshProgram(_ name: String = "mesh") throws(CommandError) -> String {
+        guard let program = ProgramSearch.findMeshProgram(name) else {
             throw CommandError(
                 "\(name) isn't installed", fix: "install all mesh executables in the same directory")
         }

@@ -23,10 +23,10 @@ package struct ServiceUnit {
     }
 
     /// Whether lingering is enabled, so that the user's units keep running without a login.
-    package var lingers: Bool { access("/var/lib/systemd/linger/\(user)", F_OK) == 0 }
+    package var isLingerEnabled: Bool { access("/var/lib/systemd/linger/\(user)", F_OK) == 0 }
 
     /// Runs systemctl, and returns whether it succeeded.
-    package func control(_ words: [String]) -> Bool {
+    package func runSystemctl(_ words: [String]) -> Bool {
         let searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = ProgramSearch.find("systemctl", directory: "/", searchPath: searchPath) else {
             return false

@@ -3,5 +3,5 @@ package enum StateRelayProgram {
     /// The hidden subcommand by which a workload starts the relay.
     package static let subcommand = "state-relay"
 
-    package static var command: [String] { [ProgramSearch.own("mesh") ?? "mesh", subcommand] }
+    package static var command: [String] { [ProgramSearch.findMeshProgram("mesh") ?? "mesh", subcommand] }
 }

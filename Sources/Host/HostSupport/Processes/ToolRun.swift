@@ -44,14 +44,14 @@ package struct ToolRun {
         let process: pid_t
         var served: Result<Void, CommandError> = .success(())
         if let pipe {
-            guard let started = child.spawn(piping: pipe.stream) else { throw missing(words[0], errno) }
+            guard let started = child.spawn(piping: pipe.stream) else { throw spawnError(words[0], errno) }
             process = started.process
             let former = signal(SIGPIPE, SIG_IGN)
             served = Result { () throws(CommandError) in try pipe.serve(started.pipe) }
             signal(SIGPIPE, former)
             close(started.pipe)
         } else {
-            guard let started = child.spawn() else { throw missing(words[0], errno) }
+            guard let started = child.spawn() else { throw spawnError(words[0], errno) }
             process = started
         }
         let status: Int32 =
@@ -68,7 +68,7 @@ package struct ToolRun {
         return try FileContent.read(file, named: "a program's output", atMost: 64 << 20)
     }
 
-    private static func missing(_ program: String, _ code: Int32) -> CommandError {
+    private static func spawnError(_ program: String, _ code: Int32) -> CommandError {
         guard code == ENOENT else {
             return CommandError(
                 "cannot start \(program): \(errorText(code))", fix: "check its permissions")

@@ -8,7 +8,7 @@ package enum UserNamespaceRun {
     )
         throws(CommandError) -> ToolRun
     {
-        guard let launcher = ProgramSearch.own("mesh-launch") else {
+        guard let launcher = ProgramSearch.findMeshProgram("mesh-launch") else {
             throw CommandError(
                 "mesh-launch was not found next to mesh or in PATH",
                 fix: "install all mesh executables in the same directory")
@@ -47,7 +47,7 @@ package enum UserNamespaceRun {
 
     /// Returns whether the files of these tar archives need more space than is free. Checking for a full disk isn't enough,
     /// because the tools remove their partial output when they fail.
-    package static func lacksRoom(for archives: [String], at directory: String) -> Bool {
+    package static func lacksDiskSpace(for archives: [String], at directory: String) -> Bool {
         var disk = statvfs()
         guard statvfs(directory, &disk) == 0 else { return false }
         let free = Int(disk.f_bavail) * Int(disk.f_frsize)

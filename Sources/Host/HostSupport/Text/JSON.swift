@@ -146,9 +146,9 @@ private struct JSONReader {
         case UInt8(ascii: "{"): return object(depth: depth)
         case UInt8(ascii: "["): return list(depth: depth)
         case UInt8(ascii: "\""): return string().map(JSON.text)
-        case UInt8(ascii: "t"): return take("true") ? .bool(true) : nil
-        case UInt8(ascii: "f"): return take("false") ? .bool(false) : nil
-        case UInt8(ascii: "n"): return take("null") ? .null : nil
+        case UInt8(ascii: "t"): return consume("true") ? .bool(true) : nil
+        case UInt8(ascii: "f"): return consume("false") ? .bool(false) : nil
+        case UInt8(ascii: "n"): return consume("null") ? .null : nil
         default: return number()
         }
     }
@@ -157,29 +157,29 @@ private struct JSONReader {
         bytes.removeFirst()
         var members: [JSON.Member] = []
         skipSpace()
-        if take("}") { return .object([]) }
+        if consume("}") { return .object([]) }
         repeat {
             skipSpace()
             guard let key = string() else { return nil }
             skipSpace()
-            guard take(":"), let value = value(depth: depth + 1) else { return nil }
+            guard consume(":"), let value = value(depth: depth + 1) else { return nil }
             members.append(JSON.Member(key: key, value: value))
             skipSpace()
-        } while take(",")
-        return take("}") ? .object(members) : nil
+        } while consume(",")
+        return consume("}") ? .object(members) : nil
     }
 
     private mutating func list(depth: Int) -> JSON? {
         bytes.removeFirst()
         var items: [JSON] = []
         skipSpace()
-        if take("]") { return .list([]) }
+        if consume("]") { return .list([]) }
         repeat {
             guard let value = value(depth: depth + 1) else { return nil }
             items.append(value)
             skipSpace()
-        } while take(",")
-        return take("]") ? .list(items) : nil
+        } while consume(",")
+        return consume("]") ? .list(items) : nil
     }
 
     private mutating func number() -> JSON? {
@@ -191,7 +191,7 @@ private struct JSONReader {
     }
 
     private mutating func string() -> String? {
-        guard take("\"") else { return nil }
+        guard consume("\"") else { return nil }
         var out: [UInt8] = []
         while let byte = bytes.popFirst() {
             switch byte {
@@ -220,13 +220,13 @@ private struct JSONReader {
     }
 
     private mutating func codePoint() -> Unicode.Scalar? {
-        guard let high = unit() else { return nil }
+        guard let high = readUTF16Unit() else { return nil }
         guard (0xD800..<0xDC00).contains(high) else { return Unicode.Scalar(high) }
-        guard take("\\u"), let low = unit(), (0xDC00..<0xE000).contains(low) else { return nil }
+        guard consume("\\u"), let low = readUTF16Unit(), (0xDC00..<0xE000).contains(low) else { return nil }
         return Unicode.Scalar(0x1_0000 + (high - 0xD800) << 10 + (low - 0xDC00))
     }
 
-    private mutating func unit() -> UInt32? {
+    private mutating func readUTF16Unit() -> UInt32? {
         let digits = bytes.prefix(4)
         guard digits.count == 4, digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }) else {
             return nil
@@ -239,7 +239,7 @@ private struct JSONReader {
         while let byte = bytes.first, " \n\r\t".utf8.contains(byte) { bytes.removeFirst() }
     }
 
-    private mutating func take(_ word: String) -> Bool {
+    private mutating func consume(_ word: String) -> Bool {
         guard bytes.starts(with: word.utf8) else { return false }
         bytes.removeFirst(word.utf8.count)
         return true

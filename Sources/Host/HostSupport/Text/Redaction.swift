@@ -76,20 +76,20 @@ package enum Redaction {
                 return String(match.output.1) + mark
             }
         }
-        if words.has(["://"]), words.has(["@"]) { replace(userInfo) }
-        if words.has(["authorization", "bearer", "basic"]) { replace(authorization) }
-        if words.has(options) {
+        if words.containsAny(["://"]), words.containsAny(["@"]) { replace(userInfo) }
+        if words.containsAny(["authorization", "bearer", "basic"]) { replace(authorization) }
+        if words.containsAny(options) {
             replace(option)
             replace(userPair)
         }
-        if words.has(names) {
+        if words.containsAny(names) {
             replace(quotedPair)
             replace(inQuotes)
             replace(inApostrophes)
             replace(named)
             replace(argument)
         }
-        if words.has(shapes) {
+        if words.containsAny(shapes) {
             text = (text ?? String(line)).replacing(shape) { _ in
                 count += 1
                 return mark
@@ -156,11 +156,11 @@ private struct LineWords {
         bytes = line.utf8.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 + 32 : $0 }
     }
 
-    var isKeyBegin: Bool { has(["-----begin "]) && has(["private key"]) }
-    var isKeyEnd: Bool { has(["-----end "]) && has(["private key"]) }
+    var isKeyBegin: Bool { containsAny(["-----begin "]) && containsAny(["private key"]) }
+    var isKeyEnd: Bool { containsAny(["-----end "]) && containsAny(["private key"]) }
 
     /// Returns whether any of `words` occurs in the line.
-    func has(_ words: [String]) -> Bool {
+    func containsAny(_ words: [String]) -> Bool {
         words.contains { word in
             let word = Array(word.utf8)
             return bytes.withUnsafeBufferPointer { line in word.withUnsafeBufferPointer { find($0, in: line) }

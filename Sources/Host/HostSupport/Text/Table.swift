@@ -12,7 +12,7 @@ package struct Table {
         }
     }
 
-    package mutating func add(_ cells: [String]) { rows.append(cells.map(Table.visible)) }
+    package mutating func add(_ cells: [String]) { rows.append(cells.map(Table.sanitized)) }
 
     package var text: String {
         let all = [columns.map(\.title)] + rows
@@ -26,15 +26,15 @@ package struct Table {
         }.joined()
     }
 
-    /// Like `visible`, but preserves the newlines of a multi-line text.
-    package static func visibleLines(_ text: String) -> String {
+    /// Like `sanitized`, but preserves the newlines of a multi-line text.
+    package static func sanitizedLines(_ text: String) -> String {
         text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false).map {
-            visible(String($0))
+            sanitized(String($0))
         }.joined(separator: "\n")
     }
 
     /// Replaces control characters with `?`, so that names and versions from peers can't send control codes to the terminal.
-    package static func visible(_ text: String) -> String {
+    package static func sanitized(_ text: String) -> String {
         String(
             String.UnicodeScalarView(
                 text.unicodeScalars.map {

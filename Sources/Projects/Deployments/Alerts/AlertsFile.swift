@@ -22,7 +22,7 @@ package enum AlertsFile {
         _ bytes: [UInt8], file: String,
         variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
     ) throws(ConfigurationFailure) -> [AlertReceiver] {
-        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
             do throws(ConfigurationProblem) { return try receivers(bytes, Reader(variable: variable)) } catch
             {
                 throw ConfigurationFailure(file: file, problems: [error])
@@ -33,7 +33,7 @@ package enum AlertsFile {
     /// Throws if a compose file contains `alerts:`. Compose ignores keys that begin with `x-`, so the alerts would silently never
     /// be sent.
     package static func refuse(inCompose file: String) throws(ConfigurationFailure) {
-        let bytes = try ConfigurationCompiler.content(file, atMost: Limits.composeFileBytesMaximum)
+        let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
             let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, directory: "/")),
             let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
@@ -191,7 +191,7 @@ package enum AlertsFile {
                 }
                 text = found
             }
-            if key != "password" { text = SavedText.trimmed(text) }
+            if key != "password" { text = TextFileNormalizer.trimmed(text) }
             guard !text.isEmpty, text.utf8.count <= 2_048,
                 !text.utf8.contains(where: { $0 < 32 || $0 == 127 })
             else {

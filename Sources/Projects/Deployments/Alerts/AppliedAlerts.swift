@@ -30,23 +30,23 @@ package struct AppliedAlerts {
         -> [String]
     {
         var stored: StoredAlerts
-        let runner = try RunnerClient.started(directories)
+        let runner = try RunnerClient.connectOrStart(directories)
         let paths = runner.paths
         let hosts = try DomainHosts(runner)
-        try hosts?.waitUntilHeard()
+        try hosts?.waitUntilSynced()
         var settings = try StoredAlerts(paths).settings
         if settings.receivers != receivers || settings.time.milliseconds == 0 {
             (settings.receivers, settings.time) = (
                 receivers, max(WallTime.current(), settings.time + .milliseconds(1))
             )
             // Contact the runner first, because it records its most recent client as the author of the change.
-            _ = try runner.list()
+            _ = try runner.listInstances()
             try KeyFiles.makeDirectory(paths.alertsDirectory)
             try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())
         }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         repeat {
-            _ = try runner.list()
+            _ = try runner.listInstances()
             usleep(20_000)
             stored = try StoredAlerts(paths)
         } while (stored.status.settingsTime < settings.time || !stored.status.behind.isEmpty)
@@ -59,6 +59,6 @@ package struct AppliedAlerts {
         outcomes.add(alerts: stored.summary)
         let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
         return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
-            + stored.emptyFilters(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
+            + stored.unmatchedFilterFindings(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
     }
 }

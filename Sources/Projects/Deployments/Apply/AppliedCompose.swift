@@ -85,7 +85,7 @@ package struct AppliedCompose {
         workload.hostPaths.compactMap { place in
             let isDevice = Device.isHardware(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
-                !isDevice || DomainHosts.running(paths) == nil,
+                !isDevice || DomainHosts.connectIfRunning(paths) == nil,
                 !isInDomain(place.path, of: workload, in: file, paths)
             else { return nil }
             return ComposeFinding(

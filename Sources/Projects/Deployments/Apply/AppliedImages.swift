@@ -18,7 +18,9 @@ package enum AppliedImages {
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
         // Cache the health check of each image, because searching the orders requires decoding their configs, which is slow.
-        lazy var checked: [WorkloadSpec] = StoredOrders.versions(in: paths).filter { $0.health != nil }
+        lazy var checked: [WorkloadSpec] = StoredOrders.currentAndPreviousSpecs(in: paths).filter {
+            $0.health != nil
+        }
         var checks: [String: HealthCheck?] = [:]
         func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
             let key: String = "\(name.fullName) \(digest)"

@@ -25,10 +25,11 @@ package struct AppliedPrograms {
 
     /// Parses the file into workloads. Returns nil if it has none of the supported formats.
     package func read(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
-        guard let text = (try? SavedText.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) }) else {
+        guard let text = (try? TextFileNormalizer.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) })
+        else {
             return nil
         }
-        let holder = [ProgramSearch.own("mesh-runner") ?? "mesh-runner", "hold", "--"]
+        let holder = [ProgramSearch.findMeshProgram("mesh-runner") ?? "mesh-runner", "hold", "--"]
         do {
             if ServiceReader.isOne(text) {
                 let unit = String(
@@ -87,7 +88,7 @@ package struct AppliedPrograms {
                     return nil
                 }
                 guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
-                return (try? SavedText.utf8(bytes)) ?? bytes
+                return (try? TextFileNormalizer.utf8(bytes)) ?? bytes
             }, list: FileBytes.names(in:))
     }
 
@@ -101,7 +102,7 @@ package struct AppliedPrograms {
         configuration.command = program.command
         configuration.restart = program.restart
         let names = NameResolutionContext(
-            namespace: configuration.workload.namespace, trustDomain: TrustFiles.ownDomain(.current()))
+            namespace: configuration.workload.namespace, trustDomain: TrustFiles.trustDomainName(.current()))
         var settings = program.settings
         if let user = program.user { settings.append(.init(key: "user", value: user, line: 1)) }
         for setting in settings where setting.key != "namespace" && setting.key != "workload" {

@@ -232,7 +232,7 @@ package enum AppliedSites {
             )
         }
         for (host, why) in report.status?.others.sorted(by: { $0.key < $1.key }) ?? [] {
-            Notices.send(Table.visible("note: \(host) doesn't serve all sites: \(why)") + "\n")
+            Notices.send(Table.sanitized("note: \(host) doesn't serve all sites: \(why)") + "\n")
         }
     }
 }

@@ -43,8 +43,8 @@ package enum AppliedTimes {
     /// The outcome that `mesh apply` prints for a scheduled workload; nil for one without a schedule.
     static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(CommandError) -> OutcomeText? {
         guard spec.schedule.isSet else { return nil }
-        let kept = try runner.list().first { $0.workload == spec.workload }
-        return Amount.duration(until: kept?.nextRun).map {
+        let kept = try runner.listInstances().first { $0.workload == spec.workload }
+        return HumanReadable.duration(until: kept?.nextRun).map {
             OutcomeText("scheduled, next run in \($0)", json: "runs next in \($0)")
         }
             ?? OutcomeText("applied, but no run is scheduled", json: "is applied, but has no scheduled run")

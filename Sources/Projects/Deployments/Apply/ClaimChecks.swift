@@ -19,7 +19,7 @@ enum ClaimChecks {
         let names = Set(applied.map(\.spec.workload) + removed)
         let works: [PlacedWorkloadList.PlacedWorkload] = try [DomainHosts(runner), DomainHosts(own: runner)]
             .compactMap { $0 }
-            .flatMap { try $0.placed().works }
+            .flatMap { try $0.placedWorkloads().works }
         let others: [PlacedWorkloadList.PlacedWorkload] = works.filter { !names.contains($0.workload) }
         for workload in applied {
             let name: WorkloadName = workload.spec.workload

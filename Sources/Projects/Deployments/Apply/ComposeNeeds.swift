@@ -137,7 +137,7 @@ package struct ComposeNeeds {
         try FileContent.write(content, to: draft)
         // Open the file first, because its final owner and mode may deny this user access.
         let descriptor: Int32 = open(draft, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw DiskSpace.failure(location) }
+        guard descriptor >= 0 else { throw DiskSpace.writeError(location) }
         defer { close(descriptor) }
         fchmod(descriptor, mode_t(file.mode))
         do { try ComposeNeeds.give(draft, toOwnerOf: file) } catch {

@@ -88,8 +88,8 @@ package enum IgnoredSettings {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         var found: [ConfigurationError: String] = [:]
-        for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
-            let works = (try? hosts.placed().works) ?? []
+        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
+            let works = (try? hosts.placedWorkloads().works) ?? []
             let workloads = works.compactMap { work -> AppliedWorkload? in
                 guard let spec = (try? hosts.order(of: work.workload))?.spec,
                     let typed = spec.decodedConfiguration

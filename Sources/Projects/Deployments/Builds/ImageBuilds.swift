@@ -67,7 +67,7 @@ struct ImageBuilds {
             let said =
                 String(decoding: built.output, as: UTF8.self).lines.suffix(10)
                 + built.errorOutput.lines.suffix(20).dropLast()
-            Notices.send(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
+            Notices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
             throw CommandError(
                 "cannot build \(location): " + ImageToolErrors.lastOutput(built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {

@@ -96,7 +96,7 @@ package struct ComposeDirectory {
 
     /// Returns the first line that is neither blank nor a comment, or nil if there is none.
     private static func firstLine(_ bytes: [UInt8]) -> String? {
-        let lines: [ArraySlice<UInt8>] = ((try? SavedText.utf8(bytes)) ?? bytes).split(
+        let lines: [ArraySlice<UInt8>] = ((try? TextFileNormalizer.utf8(bytes)) ?? bytes).split(
             separator: UInt8(ascii: "\n"))
         return lines.first { line in
             line.first { !" \t\r".utf8.contains($0) }.map { $0 != UInt8(ascii: "#") } ?? false
@@ -117,7 +117,7 @@ package struct ComposeDirectory {
     /// Returns whether a file is a compose file, judging by its top-level keys, or by its name if it can't be parsed.
     package static func isOne(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSource(path: path, directory: "/")
-        guard let text = try? SavedText.utf8(bytes) else { return false }
+        guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         let words = ["services", "include"]
         guard words.contains(where: { text.contains(Array($0.utf8)) }) else {
             return names.contains { path.hasSuffix("/" + $0) }
@@ -226,7 +226,7 @@ package struct ComposeDirectory {
             throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
         }
         do throws(ConfigurationProblem) {
-            return try SavedText.text(bytes, atMost: Limits.composeFileBytesMaximum)
+            return try TextFileNormalizer.text(bytes, atMost: Limits.composeFileBytesMaximum)
         } catch {
             throw FileNote(error.line, error.error, file: path)
         }

@@ -38,7 +38,8 @@ struct ComposeDocument {
             return try compose(bytes, source)
         } catch {
             // Retry with plain spaces, in case unusual ones caused the error.
-            if let plain = SavedText.withPlainSpaces(bytes), let values = try? compose(plain, source) {
+            if let plain = TextFileNormalizer.withPlainSpaces(bytes), let values = try? compose(plain, source)
+            {
                 return values
             }
             throw FileNote(error.line, error.error, file: source.path)
@@ -53,7 +54,7 @@ struct ComposeDocument {
                 line: 1, "the file has more than \(Limits.composeFileBytesMaximum) bytes",
                 fix: "split it, or specify another file")
         }
-        let bytes = try SavedText.utf8(bytes)
+        let bytes = try TextFileNormalizer.utf8(bytes)
         let text = try YAMLDocument.validText(bytes)
         try refuseBombs(bytes)
         do {
@@ -152,7 +153,7 @@ struct ComposeDocument {
         switch node {
         case .scalar(let scalar):
             let isPlain = scalar.style == .plain
-            let text = isPlain ? SavedText.trimmed(scalar.string) : scalar.string
+            let text = isPlain ? TextFileNormalizer.trimmed(scalar.string) : scalar.string
             let isNull = isPlain && ["", "~", "null", "Null", "NULL"].contains(text)
             return made(isNull ? .null : .text(text, isPlain: isPlain))
         case .sequence(let sequence):
@@ -193,7 +194,7 @@ struct ComposeDocument {
             if name.string == "<<", name.style == .plain {
                 merged += try self.merged(value, keyLine)
             } else {
-                own.append(.init(key: SavedText.trimmed(name.string), line: keyLine, value: value))
+                own.append(.init(key: TextFileNormalizer.trimmed(name.string), line: keyLine, value: value))
             }
         }
         // The first definition wins: the mapping's own keys, then the merged ones in their order.

@@ -63,7 +63,7 @@ package struct EjectedProject {
         self.isLocal = isLocal
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories) {
             domain = try DomainHosts(runner)
-            try domain?.waitUntilHeard()
+            try domain?.waitUntilSynced()
             groups = try domain?.groups() ?? []
             for hosts in [DomainHosts(own: runner)] + [domain].compactMap({ $0 }) {
                 try addWork(hosts, compose)
@@ -72,7 +72,8 @@ package struct EjectedProject {
         for volume in plan.project.namedVolumes {
             try add(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
         }
-        let claims = try domain?.all().map(\.hostStatus).filter { $0.host != ImageHost.ownName(paths) } ?? []
+        let claims =
+            try domain?.allHosts().map(\.hostStatus).filter { $0.host != ImageHost.ownName(paths) } ?? []
         for workload in plan.workloads {
             let id = workload.configuration.workload
             let others = claims.filter { $0.assignments.keys.contains { $0.workload == id } }.map(\.host)
@@ -91,7 +92,7 @@ package struct EjectedProject {
     private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
         // Include services of unselected profiles, and services that have been removed from the compose file.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
-        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placed().works.filter {
+        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works.filter {
             $0.workload.namespace == plan.namespace
                 && ($0.source == compose.source || known.contains($0.workload.name))
         }
@@ -125,7 +126,7 @@ package struct EjectedProject {
             volume.move = group
         } else if FileStatus(volume.directory) == nil {
             if !isLocal,
-                let host = try domain?.all().first(where: { $0.hostStatus.volumes.contains(title) })?
+                let host = try domain?.allHosts().first(where: { $0.hostStatus.volumes.contains(title) })?
                     .hostStatus.host
             {
                 throw CommandError(
@@ -151,7 +152,7 @@ package struct EjectedProject {
         let own = ImageHost.ownName(paths) ?? ""
         _ = try GroupMove(group, to: own, domain)
         let hostStatus = try HostDuty.hostStatus(of: own, domain)
-        guard group.candidates(among: try domain.all()).contains(own) else {
+        guard group.candidates(among: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
                     + (try group.objection(to: hostStatus, domain)),

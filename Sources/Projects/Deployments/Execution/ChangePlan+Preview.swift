@@ -25,7 +25,7 @@ extension ChangePlan {
         return flattened.flatMap(\.rows).flatMap { row -> [String] in
             guard let kind = row["operation"].text, kinds.contains(kind) else { return [] }
             return row["subjects"].list.compactMap(\.text).map {
-                Table.visible("dry run: \(kind) \($0)") + "\n"
+                Table.sanitized("dry run: \(kind) \($0)") + "\n"
             }
         }.joined()
     }

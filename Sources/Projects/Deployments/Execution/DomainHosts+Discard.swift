@@ -9,11 +9,12 @@ import Volumes
 extension DomainHosts {
     /// Requests `host` to discard `data`, and returns one line of text per change.
     func discard(_ data: DataDiscard, on host: String) throws(CommandError) -> [String] {
-        try CommandError.at(host) {
+        try CommandError.withHostPrefix(host) {
             let link = try HostLink(to: host, runner.paths)
             try link.send(.query(data.query.encoded))
-            let lines: [JSON] = JSON(parsing: try link.answerBytes(within: HostLink.workSeconds))?.list ?? []
-            _ = try link.answer()
+            let lines: [JSON] =
+                JSON(parsing: try link.receiveBytesResponse(within: HostLink.workSeconds))?.list ?? []
+            _ = try link.receiveResponse()
             return lines.compactMap(\.text).map { "\($0) (on \(host))" }
         }
     }

@@ -21,8 +21,8 @@ extension DomainHosts {
     func knowsDomain() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
-            let all: [Host] = try all()
-            if try placed().isHeard, all.count > 1 { return all.isMajorityAlive }
+            let all: [Host] = try allHosts()
+            if try placedWorkloads().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // Other hosts are up. If they still haven't appeared after the timeout, assume that they don't take part in scheduling.
@@ -34,23 +34,23 @@ extension DomainHosts {
     /// Returns the workload names in use in the domain that this host has just joined, or nil if they can't be determined yet.
     package static func takenNames(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
         guard let hosts = try DomainHosts(runner) else { return [] }
-        try hosts.waitUntilHeard()
+        try hosts.waitUntilSynced()
         try hosts.waitForNewHosts()
         guard try hosts.knowsDomain() else { return nil }
         // Include the hosts' assignments, because a host status may arrive before the deployment orders do.
-        let assigned: [WorkloadName] = try hosts.all().flatMap {
+        let assigned: [WorkloadName] = try hosts.allHosts().flatMap {
             $0.hostStatus.assignments.keys.map(\.workload)
         }
-        return Set(try hosts.placed().works.map(\.workload) + assigned)
+        return Set(try hosts.placedWorkloads().works.map(\.workload) + assigned)
     }
 
     /// Returns whether any of these workloads is ordered to run, on this host or in its domain.
     package static func runsAny(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws -> Bool {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
-        try domain?.waitUntilHeard()
+        try domain?.waitUntilSynced()
         let works: [PlacedWorkloadList.PlacedWorkload] =
-            try DomainHosts(own: runner).placed().works + (domain?.placed().works ?? [])
+            try DomainHosts(own: runner).placedWorkloads().works + (domain?.placedWorkloads().works ?? [])
         return works.contains { $0.shouldRun && names.contains($0.workload) }
     }
 }
@@ -63,8 +63,8 @@ extension PathOwners {
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PathOwners.timeoutMilliseconds
-        let here: String = try domain.placed().host
-        for host in try domain.all() where host.hostStatus.host != here {
+        let here: String = try domain.placedWorkloads().host
+        for host in try domain.allHosts() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
             guard host.isAlive, host.hostStatus.details.lineages != nil,
                 let found = PathOwners.answer(of: name, about: asked, until: deadline, domain.runner.paths)
@@ -84,7 +84,7 @@ extension PathOwners {
         -> [UInt8]?
     {
         repeat {
-            if case .bytes(let found)? = try? HostLink(to: host, paths).ask(.findPaths(asked)) {
+            if case .bytes(let found)? = try? HostLink(to: host, paths).request(.findPaths(asked)) {
                 return found
             }
             usleep(300_000)

@@ -48,11 +48,11 @@ struct FactGatherer {
             own: try runner.map { try scope(DomainHosts(own: $0)) }
                 ?? .empty(on: ImageHost.ownName(paths) ?? ""),
             domain: try domain.map(scope), now: WallTime.current(),
-            entropy: try KeyFiles.random().withUnsafeBytes { Array($0) })
-        facts.couldJoin = domain == nil && DomainHosts.couldTakePart(paths)
+            entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
+        facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
         // Defer the check of the invited names on a host that has yet to join the scheduling, until it knows its domain's workloads.
-        facts.invitedNames = facts.couldJoin && (try? OperatorKey.own(paths)) != nil ? nil : invited
+        facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =
             (facts.isRoot || FileStatus(MeshPaths.systemNodeDirectory) == nil)
@@ -67,26 +67,26 @@ struct FactGatherer {
         switch intent {
         case .apply(let project, _):
             if project.workloads.contains(where: { domain.mayOperate($0.spec.workload) }) {
-                try domain.waitUntilHeard()
+                try domain.waitUntilSynced()
             } else {
                 guard isInvited, !project.workloads.isEmpty else { return }
-                try? domain.waitUntilHeard()
+                try? domain.waitUntilSynced()
             }
             try domain.waitForNewHosts()
         case .change(_, let selection, _):
-            let own = Set(try DomainHosts(own: domain.runner).placed().works.map(\.workload))
+            let own = Set(try DomainHosts(own: domain.runner).placedWorkloads().works.map(\.workload))
             if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
-                try domain.waitUntilHeard()
+                try domain.waitUntilSynced()
             }
         case .run(let run):
             let name: WorkloadName = run.workload.spec.workload
             guard run.followsData, domain.mayOperate(name),
                 StoredOrders.order(PlacementOrder.key(of: name), .host, in: paths)?.spec == nil
             else { return }
-            try domain.waitUntilHeard()
+            try domain.waitUntilSynced()
             try domain.waitForNewHosts()
         case .update(_, .host), .reset: return
-        case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilHeard()
+        case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilSynced()
         }
     }
 
@@ -102,9 +102,9 @@ struct FactGatherer {
     private func holds(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeHold] {
         guard let group = try hosts.group(of: name) else { return [] }
         let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
-        return try group.volumes.compactMap { try HeldVolume(among: [$0], home: group.home, hosts) }.map {
+        return try group.volumes.compactMap { try BlockedVolume(among: [$0], home: group.home, hosts) }.map {
             VolumeHold(
-                $0.hold.reason, location: $0.location, isOnlyInstance: $0.isOnlyInstance,
+                $0.hold.reason, location: $0.location, isOnlyInstance: $0.isOnlyVersion,
                 isMounted: own.contains($0.volume), description: $0.reason)
         }
     }
@@ -144,17 +144,17 @@ struct FactGatherer {
         case .formerOrder(let name, let scope):
             return .order(try hosts(of: scope)?.order(of: name, former: true))
         case .configuration(let text, let source):
-            let domain: String? = TrustFiles.ownDomain(paths)
+            let domain: String? = TrustFiles.trustDomainName(paths)
             return .configuration(
                 (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
         case .hasImage(let name, let digest):
             return .flag(ImageStore(paths: paths).image(name, digest: digest) != nil)
         case .lasts(let name, let scope): return .flag(try lasts(name, in: scope))
         case .knowsDomain: return .flag(try domain?.knowsDomain() ?? true)
-        case .managerAdvice: return .text((try? DomainManagers(paths))?.wayOut)
+        case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
         case .addressBook: return .addressBook(AddressBook(paths))
-        case .policy: return .policy((try? HeldPolicy.compiled(paths)) ?? nil)
+        case .policy: return .policy((try? StoredPolicies.compiled(paths)) ?? nil)
         }
     }
 
@@ -196,7 +196,7 @@ struct FactGatherer {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
-            lasts = try hosts.view().staysUp(name, in: scope)
+            lasts = try hosts.placerSnapshot().staysUp(name, in: scope)
             return lasts != nil
         }
         return lasts ?? true

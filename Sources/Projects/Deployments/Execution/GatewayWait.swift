@@ -38,11 +38,11 @@ package struct GatewayWait {
 
     private func failureElsewhere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
-        let own = try hosts.placed().host
+        let own = try hosts.placedWorkloads().host
         var refusedSince: Int?
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
-            let all = try hosts.all()
+            let all = try hosts.allHosts()
             let now = MonotonicTime.millisecondsExcludingSuspend()
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
                 host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
@@ -80,7 +80,7 @@ package struct GatewayWait {
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
-            let rows = try hosts.runner.list()
+            let rows = try hosts.runner.listInstances()
             let now = MonotonicTime.millisecondsExcludingSuspend()
             let gateway = rows.first { $0.workload == .gateway }
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
@@ -113,7 +113,8 @@ package struct GatewayWait {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
-            guard let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }) else {
+            guard let gateway = try hosts.runner.listInstances().first(where: { $0.workload == .gateway })
+            else {
                 return true
             }
             return gateway.state != .ending
@@ -125,7 +126,7 @@ package struct GatewayWait {
     private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
-            case .success(let answer) = AdminClient.ask(
+            case .success(let answer) = AdminClient.send(
                 directory + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return [] }
         return (answer.json?["published"].list ?? []).compactMap { entry in

@@ -13,7 +13,8 @@ enum InstanceRestart {
         throws(CommandError)
     {
         let name: String = "instance \(slot.number + 1)"
-        guard let before = try runner.list().first(where: { $0.slot == slot }), before.state != .stopped
+        guard let before = try runner.listInstances().first(where: { $0.slot == slot }),
+            before.state != .stopped
         else {
             return outcomes.fail(slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
         }
@@ -36,12 +37,15 @@ enum InstanceRestart {
             + 60_000
         var failure: String? = "did not restart"
         try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
-            guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }
+            guard let now = try runner.listInstances().first(where: { $0.slot == before.slot }) else {
+                return true
+            }
             if now.state == .running, now.process != before.process,
                 let directory = Instance.directory(ofLauncher: now.process, in: runner.paths),
-                AdminClient.ask([(directory + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
-                    (try? $0.get()) != nil
-                })
+                AdminClient.send([(directory + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy(
+                    {
+                        (try? $0.get()) != nil
+                    })
             {
                 failure = nil
                 return true

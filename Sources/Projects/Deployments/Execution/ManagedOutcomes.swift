@@ -22,7 +22,7 @@ package struct ManagedOutcomes {
     package init() {}
 
     package mutating func add(alerts outcome: String) {
-        lines.append("alerts: \(Table.visible(outcome))\n")
+        lines.append("alerts: \(Table.sanitized(outcome))\n")
         alerts = [JSON.Member(key: "alerts", value: .text(outcome))]
     }
 
@@ -30,7 +30,7 @@ package struct ManagedOutcomes {
     /// only if they fail.
     package mutating func add(_ workload: WorkloadName, _ outcome: OutcomeText, on hosts: [String] = []) {
         guard !workload.isHidden(besides: intruders) else { return }
-        lines.append("\(workload): \(Table.visible(outcome.text))\n")
+        lines.append("\(workload): \(Table.sanitized(outcome.text))\n")
         members.append(
             .object([
                 "workload": .text(workload.description), "done": .bool(true), "outcome": .text(outcome.json),
@@ -66,7 +66,7 @@ package struct ManagedOutcomes {
 
     package mutating func fail(_ workload: WorkloadName, _ what: String, fix: String) {
         failed.insert(workload)
-        failures.append("mesh: \(workload) \(Table.visible(what))\(fix.isEmpty ? "" : "; ")\(fix)\n")
+        failures.append("mesh: \(workload) \(Table.sanitized(what))\(fix.isEmpty ? "" : "; ")\(fix)\n")
         members.append(
             .object([
                 "workload": .text(workload.description), "done": .bool(false), "error": .text(what),

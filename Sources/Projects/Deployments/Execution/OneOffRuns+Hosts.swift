@@ -19,9 +19,9 @@ extension OneOffRuns {
         self.init()
         all = RunRecords(paths).runs(in: namespace)
         guard let domain, domain.key != nil else { return }
-        let here: String = try domain.placed().host
+        let here: String = try domain.placedWorkloads().host
         silentHosts = Set(
-            try domain.all().filter(\.isAlive).map(\.hostStatus).filter {
+            try domain.allHosts().filter(\.isAlive).map(\.hostStatus).filter {
                 $0.host != here && $0.details.generation >= HostStatus.Details.runsGeneration
             }.map(\.host))
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + OneOffRuns.timeoutMilliseconds
@@ -44,16 +44,16 @@ extension OneOffRuns {
         for (host, own) in Dictionary(grouping: runs, by: \.host) {
             let (namespace, ids): (String, [String]) = (own[0].workload.namespace, own.map(\.id))
             guard let host else {
-                try RunRecords(paths).end(ids, in: namespace, timeoutMilliseconds: milliseconds)
+                try RunRecords(paths).stopRuns(ids, in: namespace, timeoutMilliseconds: milliseconds)
                 continue
             }
-            try CommandError.at(host) {
+            try CommandError.withHostPrefix(host) {
                 let link = try HostLink(to: host, paths)
                 let query: HostQuery = RunRecords.query(
                     about: namespace, ending: ids, timeoutMilliseconds: milliseconds)
                 try link.send(.query(query.encoded))
-                _ = try link.answerBytes(within: milliseconds / 1_000 + HostLink.silenceSeconds)
-                _ = try link.answer()
+                _ = try link.receiveBytesResponse(within: milliseconds / 1_000 + HostLink.silenceSeconds)
+                _ = try link.receiveResponse()
             }
         }
     }

@@ -80,12 +80,13 @@ package struct PlanExecutor {
     package mutating func run(_ first: Intent) throws {
         var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
         let earlier: ManagedOutcomes = outcomes
-        if case .run = intent {} else { try RunnerClient.replaceIfEarlier(directories) }
+        if case .run = intent {} else { try RunnerClient.replaceIfOutdated(directories) }
         while true {
             let found: ChangePlan = try preview(intent)
             (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
-            if found.needsImageHost(for: intent), let domain = DomainHosts.running(directories.paths) {
-                ImageHost.begin(domain.runner)
+            if found.needsImageHost(for: intent), let domain = DomainHosts.connectIfRunning(directories.paths)
+            {
+                ImageHost.startServer(domain.runner)
             }
             switch try run(found.operations) {
             case .done: return
@@ -111,7 +112,7 @@ package struct PlanExecutor {
     /// Returns the command's output: the outcomes, with the plan's notes and the remarks as warnings.
     package func answer(json: Bool) -> CommandOutput {
         var answer: CommandOutput = outcomes.answer(json: json)
-        answer.warning += ((plan?.notes ?? []) + remarks).map { Table.visible($0) + "\n" }.joined()
+        answer.warning += ((plan?.notes ?? []) + remarks).map { Table.sanitized($0) + "\n" }.joined()
         return answer
     }
 
@@ -130,9 +131,9 @@ package struct PlanExecutor {
         switch operation {
         case .planAgain: return .needsNewPlan
         case .joinDomain:
-            let domain = try DomainHosts(try RunnerClient.started(directories), begins: true)
+            let domain = try DomainHosts(try RunnerClient.connectOrStart(directories), begins: true)
             // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
-            try? domain?.waitUntilHeard()
+            try? domain?.waitUntilSynced()
         case .project(let step): try source?.perform(step, &outcomes)
         case .makeDirectory(let path): try OriginDirectory.make(path, paths)
         case .storeKey(let key, let volumes, let notice):
@@ -149,7 +150,7 @@ package struct PlanExecutor {
         case .acceptVolumes(let name, let scope, let notice):
             let hosts: DomainHosts = try hosts(of: scope)
             if let group = try hosts.group(of: name) { try VolumeRecovery.accept(group, hosts) }
-            Notices.send(Table.visible(notice) + "\n")
+            Notices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
             try hosts(of: scope).waitUntilEnded(names)
@@ -202,7 +203,7 @@ package struct PlanExecutor {
     /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
     private mutating func hosts(of scope: OrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
-        let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.started(directories)
+        let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.connectOrStart(directories)
         guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
             throw CommandError(
                 "cannot continue: this host left its domain during the command", fix: "see mesh hosts")
@@ -217,7 +218,7 @@ package struct PlanExecutor {
                 isForManagers
                 ? "the applied files haven't reached \(failure); that host will fetch them later"
                 : "the project's files haven't reached \(failure)"
-            Notices.send(Table.visible("warning: \(warning)") + "\n")
+            Notices.send(Table.sanitized("warning: \(warning)") + "\n")
         }
     }
 
@@ -237,7 +238,7 @@ package struct PlanExecutor {
             }
             return entry
         }
-        return try hosts.place(entries)
+        return try hosts.submitBatch(entries)
     }
 
     private mutating func wait(for state: AwaitedState) throws {

@@ -75,7 +75,7 @@ struct StateWait {
         // in host scope, because a new order would run the job again.
         let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
         if state.endsFallback, !isOver, order.version == state.version {
-            _ = try hosts.place([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
+            _ = try hosts.submitBatch([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
         }
         if let failure = try GatewayWait(hosts: hosts).failure(of: spec) {
             return outcomes.add(name, failure, hosts)
@@ -116,7 +116,7 @@ extension RunnerClient {
     /// Returns the process ids of the instances running on this host, by workload.
     func runningProcesses() throws(CommandError) -> [WorkloadName: Set<Int32>] {
         var processes: [WorkloadName: Set<Int32>] = [:]
-        for instance in try list() where instance.state == .running {
+        for instance in try listInstances() where instance.state == .running {
             processes[instance.workload, default: []].insert(instance.process)
         }
         return processes

@@ -26,7 +26,8 @@ package struct AppliedMounts {
         let namespaces = Set(
             workloads.filter { !$0.configuration.images.isEmpty }.map(\.spec.workload.namespace))
         guard !namespaces.isEmpty else { return }
-        let hosts: [HostStatus] = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
+        let hosts: [HostStatus] = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(
+            \.hostStatus)
         var surroundings = MountRoles.Surroundings(hosts, paths)
         for workload in workloads { surroundings.binds.add(workload.configuration, workload.spec) }
         for namespace in namespaces.sorted() {

@@ -32,7 +32,7 @@ package struct DataWarnings {
         guard !self.workloads.isEmpty else { return }
         standing = StoredOrders.specs(in: paths)
         stored = Set(ManagedVolume.all(in: paths).map(\.title))
-        for host in (try? DomainHosts.ofVolumes(paths)?.all()) ?? [] {
+        for host in (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [] {
             stored.formUnion(
                 host.hostStatus.volumes + host.hostStatus.details.volumeRecords.flatMap(\.volumes))
         }
@@ -91,7 +91,7 @@ package struct DataWarnings {
             .compactMap(\.origin?.path)
         }
         guard !roots.isEmpty,
-            let room = [paths.volumesDirectory, paths.state].lazy.compactMap(DiskSpace.room).first
+            let room = [paths.volumesDirectory, paths.state].lazy.compactMap(DiskSpace.availableBytes).first
         else { return [] }
         let share: Int = DataWarnings.countingMilliseconds / Set(roots).count
         let sizes: [(path: String, bytes: Int)] = Set(roots).sorted().map {
@@ -100,8 +100,8 @@ package struct DataWarnings {
         let total: Int = sizes.reduce(0) { $0 + $1.bytes }
         guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
         return [
-            "warning: copies and backups need a snapshot of at least \(Amount.bytes(total)), and \(paths.volumesDirectory) has room for"
-                + " \(Amount.bytes(max(0, room))); free disk space, "
+            "warning: copies and backups need a snapshot of at least \(HumanReadable.bytes(total)), and \(paths.volumesDirectory) has room for"
+                + " \(HumanReadable.bytes(max(0, room))); free disk space, "
                 + "or list \(largest.path) in local: or shared:"
         ]
     }

@@ -14,11 +14,12 @@ package enum OwnWork {
     /// - Returns: messages for the user who issued the invitation.
     package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {
         do {
-            let runner: RunnerClient = try RunnerClient.started(directories)
+            let runner: RunnerClient = try RunnerClient.connectOrStart(directories)
             guard let domain = try DomainHosts(runner, begins: true, hasPendingInvites: true) else {
                 return []
             }
-            return (StartAtBoot().enable().map { ["note: \($0)"] } ?? []) + share(with: domain, directories)
+            return (RunnerBootUnit().enable().map { ["note: \($0)"] } ?? [])
+                + share(with: domain, directories)
         } catch {
             return ["note: this host will not participate in its domain until the next mesh apply: \(error)"]
         }
@@ -29,13 +30,14 @@ package enum OwnWork {
     /// - Returns: messages for the user who has invited or joined.
     package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
         do {
-            let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner).placed()
+            let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner)
+                .placedWorkloads()
                 .works
             guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })
             else {
                 return []
             }
-            try domain.waitUntilHeard()
+            try domain.waitUntilSynced()
             var executor = PlanExecutor(directories)
             try executor.run(.share)
             var names: [WorkloadName] = []

@@ -114,7 +114,9 @@ package struct AppliedSources {
             guard var archive = try archive() else { return nil }
             let salt: [UInt8]? = standing.flatMap { store.archive($0.digest)?.source?.salt }
             archive.source?.salt =
-                if let salt { salt } else { try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) } }
+                if let salt { salt } else {
+                    try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(16)) }
+                }
             let bytes: [UInt8] = archive.encoded()
             let digest: String = FileArchive.digest(of: bytes)
             packed = Archive(bytes: bytes)
@@ -136,7 +138,9 @@ package struct AppliedSources {
     }
 
     private static func isAway(_ host: String, _ paths: MeshPaths) -> Bool {
-        guard let hosts = try? DomainHosts.running(paths)?.all(), !hosts.isEmpty else { return false }
+        guard let hosts = try? DomainHosts.connectIfRunning(paths)?.allHosts(), !hosts.isEmpty else {
+            return false
+        }
         return !hosts.contains { $0.isAlive && $0.hostStatus.host == host }
     }
 

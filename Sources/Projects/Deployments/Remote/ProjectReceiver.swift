@@ -179,7 +179,7 @@ package final class ProjectReceiver {
             for form in forms {
                 let same = SecretCommand(
                     command.words.map(form), in: moved(command.directory), for: moved(command.subject))
-                SecretSources.take(output, of: same)
+                SecretSources.cacheOutput(output, of: same)
             }
         }
     }
@@ -277,7 +277,7 @@ package final class ProjectReceiver {
         for path in changed where FileStatus("\(staging)/\(path)", followsLink: false) != nil {
             try move(path, to: path)
         }
-        guard Durable.syncFileSystem(of: top) else { throw DiskSpace.failure(top) }
+        guard Durable.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
     }
 

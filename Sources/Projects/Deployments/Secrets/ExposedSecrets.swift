@@ -19,7 +19,7 @@ package enum ExposedSecrets {
         // host may run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
-        let earlier = PlainTextOrderHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
+        let earlier = PlainTextOrderHosts((try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
         var hasOthers = false
         let lines: [String] = FileBytes.names(in: paths.ordersDirectory(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
@@ -36,14 +36,14 @@ package enum ExposedSecrets {
                 return nil
             }
             return found.isEmpty
-                ? nil : Table.visible("  \(spec.workload): \(found.joined(separator: ", "))") + "\n"
+                ? nil : Table.sanitized("  \(spec.workload): \(found.joined(separator: ", "))") + "\n"
         }
         let others =
             hasOthers
             ? "mesh: deployment orders of workloads that \(host.name) may not run are encrypted; "
                 + "it could read them only if it shared the domain with a 0.1.0 host\n"
             : ""
-        let shared: [String] = ofDomain(names: names, paths).map { Table.visible("  \($0)") + "\n" }
+        let shared: [String] = ofDomain(names: names, paths).map { Table.sanitized("  \($0)") + "\n" }
         return
             (lines.isEmpty
             ? ""

@@ -56,7 +56,7 @@ package struct SOPSFile {
         let open = Set(String(decoding: bytes, as: UTF8.self).lines.map { $0.drop { $0 == " " } })
         for line in String(decoding: plain, as: UTF8.self).lines.map({ $0.drop { $0 == " " } })
         where !open.contains(line) {
-            SecretSources.hide(valueIn: line)
+            SecretSources.registerForMasking(valueIn: line)
         }
         return plain
     }
@@ -71,7 +71,7 @@ package struct SOPSFile {
             guard !line.hasPrefix("#"), let end = line.firstIndex(of: "=") else { continue }
             let name = String(line[..<end])
             let value = String(line[line.index(after: end)...].replacing("\\n", with: "\n"))
-            SecretSources.hide(value)
+            SecretSources.registerForMasking(value)
             text += DotEnv.line(name, value)
             if (try? DotEnv.read(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
                 changed.append(name)
@@ -79,7 +79,7 @@ package struct SOPSFile {
         }
         if !changed.isEmpty {
             Notices.send(
-                Table.visible(
+                Table.sanitized(
                     "note: \(path): the values of \(changed.joined(separator: ", ")) are used literally, "
                         + "as in sops exec-env;"
                         + " release 0.2.0 read their quotes, $ and # as compose does") + "\n")
@@ -109,7 +109,7 @@ package struct SOPSFile {
             case .null: value = ""
             case .text, .bool, .number: value = member.value.text ?? member.value.description
             }
-            SecretSources.hide(value)
+            SecretSources.registerForMasking(value)
             text += DotEnv.line(member.key, value)
         }
         return Array(text.utf8)

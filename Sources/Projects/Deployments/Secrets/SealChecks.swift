@@ -14,7 +14,9 @@ package enum SealChecks {
 
     /// Returns the findings for `mesh check`, or none on a standalone host.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let domain = DomainHosts.running(paths), let all = try? domain.all(), all.count > 1 else {
+        guard let domain = DomainHosts.connectIfRunning(paths), let all = try? domain.allHosts(),
+            all.count > 1
+        else {
             return []
         }
         let earlier = PlainTextOrderHosts(all, paths)
@@ -46,9 +48,9 @@ package enum SealChecks {
 
     /// Returns a note if hosts that aren't allowed to run these workloads will be able to read their deployment orders.
     package static func note(of applied: [WorkloadName], _ paths: MeshPaths) throws -> String? {
-        guard let domain = DomainHosts.running(paths) else { return nil }
+        guard let domain = DomainHosts.connectIfRunning(paths) else { return nil }
         let names: [WorkloadName] = applied.filter(domain.mayOperate)
-        let all = try domain.all()
+        let all = try domain.allHosts()
         let earlier = PlainTextOrderHosts(all, paths)
         let plain = names.filter(earlier.requirePlainTextOrders)
         let guests: [String] = KnownHosts.saved(paths).values.filter { host in

@@ -28,7 +28,7 @@ package enum AlertDelivery {
         do throws(Failure) { try send(message) } catch {
             let line =
                 "\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(message.receiver.label): \(error.text)"
-            StandardError.write(Table.visible(line) + "\n")
+            StandardError.write(Table.sanitized(line) + "\n")
             exit(error.kind.exitCode(retryAfter: error.retryAfter))
         }
         exit(0)

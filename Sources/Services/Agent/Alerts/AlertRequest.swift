@@ -16,7 +16,7 @@ struct AlertRequest {
     /// - Parameter isTest: true for `mesh alerts test`, which sends a test text instead of the message's problem.
     init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
         receiver = message.receiver
-        title = isTest ? "mesh test alert" : Table.visible(message.title)
+        title = isTest ? "mesh test alert" : Table.sanitized(message.title)
         text = isTest ? "Alerts from \(message.sender) arrive here." : AlertRequest.text(of: message)
         options = [
             ("url", receiver.address), ("proto", "=http,https,smtp,smtps"), ("noproxy", "*"),
@@ -70,7 +70,7 @@ struct AlertRequest {
         let trouble = message.incident.trouble
         let lines: [String]
         if message.isEnd, let end = incident.end {
-            let duration = Amount.duration(seconds: Int(end.seconds - incident.since.seconds))
+            let duration = HumanReadable.duration(seconds: Int(end.seconds - incident.since.seconds))
             lines = ["This problem ended at \(end.shortText), after \(duration)."]
         } else {
             let subject =
@@ -89,7 +89,7 @@ struct AlertRequest {
                 "Runbook: \(trouble.kind.runbook)",
             ]
         }
-        return lines.map(Table.visible).joined(separator: "\n")
+        return lines.map(Table.sanitized).joined(separator: "\n")
     }
 
     private func json(_ message: AlertMessage) -> JSON {

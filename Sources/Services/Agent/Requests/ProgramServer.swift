@@ -19,7 +19,7 @@ final class ProgramServer {
     /// The input chunks that aren't yet written to the program. An empty chunk means end of file.
     private var waiting: [ArraySlice<UInt8>] = []
     /// Detects the program's first read if its input is only offered (`InputOffer`); nil after that read.
-    private var watch: ReadWatch?
+    private var watch: FirstReadDetector?
     private var written: Int = 0
     /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.
     private var sentFiles: [String] = []
@@ -52,7 +52,9 @@ final class ProgramServer {
     }
 
     private func start(_ query: HostQuery, _ order: ProgramExecRequest, in instance: String) throws {
-        var words = [try ProgramSearch.installed(), query.kind.rawValue, "--local"].map { Array($0.utf8) }
+        var words = [try ProgramSearch.requireMeshProgram(), query.kind.rawValue, "--local"].map {
+            Array($0.utf8)
+        }
         var variables: [[UInt8]] = []
         // Pass the request in an in-memory file, because its variables may be secrets.
         let orderFile: InheritedFile? = query.kind == .exec ? try InheritedFile(order.encoded()) : nil
@@ -61,10 +63,10 @@ final class ProgramServer {
         if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
             if order.hasTerminal { words.append(Array("-t".utf8)) }
-            variables = [Array("\(OrderedRun.orderVariable)=\(orderFile.descriptor)".utf8)]
+            variables = [Array("\(ExecSession.orderVariable)=\(orderFile.descriptor)".utf8)]
         } else if let specFile {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
-            variables.append(Array("\(OrderedRun.specVariable)=\(specFile.descriptor)".utf8))
+            variables.append(Array("\(ExecSession.specVariable)=\(specFile.descriptor)".utf8))
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
             // Pin the deployed image, because the image's name may resolve to another version on this host.
@@ -85,7 +87,7 @@ final class ProgramServer {
             let pipes = try (0..<3).map { _ in try ProgramStreams.pipe(owner: geteuid()) }
             streams = [pipes[0].0, pipes[1].1, pipes[2].1]
             input = pipes[0].1
-            if query.details["offered"].bool == true { watch = ReadWatch(input) }
+            if query.details["offered"].bool == true { watch = FirstReadDetector(input) }
             outputs = [(pipes[1].0, .output), (pipes[2].0, .error)]
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
@@ -123,7 +125,7 @@ final class ProgramServer {
         for variable in variables { if let text = copy(variable) { putenv(text) } }
         let arguments = CStrings(copies: words.map(copy))
         execv(arguments.pointers[0]!, arguments.pointers)
-        _exit(OrderedRun.ownFailure)
+        _exit(ExecSession.ownFailure)
     }
 
     func run() throws {
@@ -139,7 +141,7 @@ final class ProgramServer {
         let status = ChildProcess.wait(for: process)
         for index in outputs.indices { while try pass(index) {} }
         try reportRead()
-        try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
+        try server.send(ProgramFrame.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Drain the remaining input, which would otherwise reset the connection before the caller has read the exit status.
         server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
@@ -160,7 +162,7 @@ final class ProgramServer {
     }
 
     private func reportRead() throws {
-        guard watch?.noticesRead(of: written) == true else { return }
+        guard watch?.detectRead(of: written) == true else { return }
         watch = nil
         try server.send([ProgramFrame.read.rawValue])
     }

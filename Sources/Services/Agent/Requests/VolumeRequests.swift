@@ -27,7 +27,7 @@ final class VolumeRequests {
     private var resumptions: [[UInt8]] = []
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths) else {
             throw CommandError("the host is not connected to the other hosts yet", fix: "try again")
         }
         self.link = link
@@ -110,7 +110,7 @@ final class VolumeRequests {
     /// Validates a copy record from the volume's home host, and returns it in the form in which this host stores it.
     private func admitted(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
-        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
+        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.currentMilliseconds
         let peer: HostPeer = link.peer
         func matches(_ group: VolumeGroup) -> Bool {
             group.home == peer.host && record.volumes.allSatisfy(group.volumes.contains)
@@ -185,7 +185,7 @@ final class VolumeRequests {
         // Wait, because a new host may not yet have the home host's status or the orders' encrypted parts, which name the images
         // and files.
         let group: VolumeGroup? = try? group(withVolume: record.volumes[0]) { group in
-            home = try? hosts.all().first { $0.hostStatus.host == record.source }
+            home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
         // Skip the fetch if the home host is shutting down, because it has time only for its data.
@@ -234,7 +234,7 @@ final class VolumeRequests {
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
         // Skip this check if the home host's volume is blocked, because then the user has chosen this copy and no move is under way.
-        if !isLoss, try HeldVolume(among: group.volumes, home: group.home, hosts) == nil {
+        if !isLoss, try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil {
             try refuseRestored(since: record)
         }
         // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
@@ -244,7 +244,7 @@ final class VolumeRequests {
         try HeldCopy(of: record.volumes, paths).adopt(
             record, only: wanted.filter(record.volumes.contains),
             keeping: isLoss ? try departedVolumes(of: record) : [],
-            takeover: isLoss ? record.takeover(at: VolumeRecords.clock) : nil)
+            takeover: isLoss ? record.takeover(at: VolumeRecords.currentMilliseconds) : nil)
     }
 
     /// Throws if a volume was restored on this host after `copy` was made. Such a restore may overtake a move, and its data was
@@ -336,13 +336,13 @@ final class VolumeRequests {
         let paths = paths
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
-            ?? CommandError.at(host) { try HostLink(to: host, paths) }
+            ?? CommandError.withHostPrefix(host) { try HostLink(to: host, paths) }
         let sender = try CopySender(group, tries: 5, paths, move: move)
         target = sender.isDraft ? nil : link
         guard !isLast || !sender.isDraft else {
             throw CommandError("a program has started writing to the volume", fix: "try again")
         }
-        try CommandError.at(host) { try sender.send(over: link) }
+        try CommandError.withHostPrefix(host) { try sender.send(over: link) }
         if isLast {
             // Errors are ignored, because a full disk may have no space for the receipt. The volumes are then set aside instead
             // of being removed.

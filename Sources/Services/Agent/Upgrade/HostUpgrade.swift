@@ -254,8 +254,8 @@ package final class HostUpgrade {
         try start(daemon)
         // Wait for the daemon to reconnect, because new sidecars need to learn their callees, and the next host's upgrade needs
         // this host's heartbeat.
-        if isLinked { _ = try RunningNode(directories).isLinked(within: 30) }
-        if daemon == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
+        if isLinked { _ = try RunningNode(directories).waitForNeighbour(within: 30) }
+        if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
         say("\(file.rawValue) has restarted")
     }
 
@@ -265,15 +265,15 @@ package final class HostUpgrade {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
             let unit = ServiceUnit(name)
             // systemd refuses to start a unit that has failed several times in a row.
-            _ = unit.control(["--quiet", "reset-failed", name])
-            if unit.control(["--quiet", "restart", name]) {
+            _ = unit.runSystemctl(["--quiet", "reset-failed", name])
+            if unit.runSystemctl(["--quiet", "restart", name]) {
                 _ = waitUntil(seconds: 10) { installation.process(of: HostUpgrade.file(of: daemon)) != nil }
             }
         }
         if daemon == .node {
             _ = try RunningNode(directories)
         } else {
-            _ = try RunnerClient.started(directories).list()
+            _ = try RunnerClient.connectOrStart(directories).listInstances()
         }
     }
 }

@@ -100,7 +100,7 @@ struct Installation {
         guard let connection = try? FrameConnection(socket, of: "daemon", frameBytesMaximum: 0) else {
             return nil
         }
-        return connection.peer
+        return connection.peerProcess
     }
 
     /// Sends SIGTERM, and waits up to 30 s. Returns false if the process doesn't exit.
@@ -117,9 +117,9 @@ struct Installation {
         let instances = try AdminClient.$timeout.withValue(RunningSidecar.timeout) {
             try Instance.all(in: paths)
         }
-        let domain = DomainHosts.running(paths)
+        let domain = DomainHosts.connectIfRunning(paths)
         let own = ImageHost.ownName(paths)
-        let others = ((try? domain?.all()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
+        let others = ((try? domain?.allHosts()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
         let elsewhere = Set(
             others.flatMap { $0.hostStatus.assignments.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
@@ -137,7 +137,7 @@ struct Installation {
             if home != directory {
                 survey.notes.append(
                     "\(name) is skipped: it runs from \(home); run mesh upgrade from that installation")
-            } else if HostSocket.isCarrier(instance.workload)
+            } else if HostSocket.isHelperWorkload(instance.workload)
                 || instance.workload == WorkloadName.domainStore.description
             {
                 survey.needsNewRunner = true

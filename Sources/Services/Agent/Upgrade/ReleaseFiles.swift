@@ -121,7 +121,7 @@ package final class HeldFile {
         }
     }
 
-    package var digest: String { FileHash.of(descriptor) }
+    package var digest: String { FileHash.hexDigest(descriptor) }
 }
 
 /// Hashes each file once, however many processes run it.

@@ -42,7 +42,7 @@ struct RunningSidecar {
 
     /// Sends a request to the sidecar. Returns nil unless the response has a success status.
     private static func ask(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
-        let answer = try? AdminClient.ask([(instance.socket, question)], timeout: timeout)[0].get()
+        let answer = try? AdminClient.send([(instance.socket, question)], timeout: timeout)[0].get()
         return answer?.isOK == true ? answer : nil
     }
 
@@ -135,14 +135,14 @@ struct RunningSidecar {
     }
 
     private var hasMadeWay: Bool {
-        switch AdminClient.ask(instance.socket, .get("/status")) {
+        switch AdminClient.send(instance.socket, .get("/status")) {
         case .success(let answer): answer.json?["sidecar_pid"].integer != Int(process)
         case .failure(let failure): failure == .gone
         }
     }
 
     private var isBack: Bool {
-        let status = try? AdminClient.ask(instance.socket, .get("/status")).get().json
+        let status = try? AdminClient.send(instance.socket, .get("/status")).get().json
         return status?["ready"].bool == true && status?["sidecar_pid"].integer != Int(process)
     }
 
@@ -154,7 +154,7 @@ struct RunningSidecar {
 
     /// Returns whether the sidecar's state replica has caught up. This is assumed for an earlier release, which doesn't report it.
     private func hasCaughtUp(asVoter: Bool) -> Bool {
-        guard case .success(let answer) = AdminClient.ask(instance.socket, .get("/replace")) else {
+        guard case .success(let answer) = AdminClient.send(instance.socket, .get("/replace")) else {
             return false
         }
         let role = answer.json?["role"].text

@@ -119,7 +119,7 @@ extension QueryServer {
     func upgrade(_ query: HostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw refusal(of: "*/*") }
         try UpgradeService(paths: paths).answer(
-            try UpgradeRequest(query.details), pieces: { try link.answerBytes(within: 60) },
+            try UpgradeRequest(query.details), pieces: { try link.receiveBytesResponse(within: 60) },
             send: { try send($0.bytes) })
     }
 }

@@ -55,7 +55,7 @@ package struct EdgeGraph {
 
     /// Quotes a string for the DOT language, escaping quotes and backslashes.
     private static func dotQuoted(_ text: String) -> String {
-        let escaped = Table.visible(text).map { $0 == "\"" || $0 == "\\" ? "\\\($0)" : "\($0)" }
+        let escaped = Table.sanitized(text).map { $0 == "\"" || $0 == "\\" ? "\\\($0)" : "\($0)" }
         return "\"\(escaped.joined())\""
     }
 
@@ -285,7 +285,7 @@ package struct EdgeGraph {
 
     /// Escapes text for XML 1.0, and replaces control characters, most of which XML forbids.
     static func escaped(_ text: String) -> String {
-        Table.visible(text).map { character in
+        Table.sanitized(text).map { character in
             switch character {
             case "&": "&amp;"
             case "<": "&lt;"

@@ -221,7 +221,7 @@ extension Edge {
         var parts = [service]
         if flows > 0 { parts.append("\(flows) \(flows == 1 ? "flow" : "flows")") }
         if bytesToCallee > 0 || bytesToCaller > 0 {
-            parts.append("\(Amount.bytes(bytesToCallee)) → ← \(Amount.bytes(bytesToCaller))")
+            parts.append("\(HumanReadable.bytes(bytesToCallee)) → ← \(HumanReadable.bytes(bytesToCaller))")
         }
         if denied > 0 { parts.append("\(denied) denied") }
         if refused > 0 { parts.append("\(refused) refused") }

@@ -39,7 +39,7 @@ package enum EdgesReport {
         return view.completing(
             CommandOutput(
                 text: text(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
-                warning: Table.visibleLines(warning)))
+                warning: Table.sanitizedLines(warning)))
     }
 
     private static func isCalled(_ identity: String, _ name: String) -> Bool {
@@ -64,7 +64,8 @@ package enum EdgesReport {
         for edge in edges {
             rows.add([
                 Edge.name(edge.source), Edge.name(edge.destination), edge.service, "\(edge.flows)",
-                "\(edge.open)", Amount.bytes(edge.bytesToCallee), Amount.bytes(edge.bytesToCaller),
+                "\(edge.open)", HumanReadable.bytes(edge.bytesToCallee),
+                HumanReadable.bytes(edge.bytesToCaller),
                 "\(edge.denied)", "\(edge.refused)", edge.last,
             ])
         }

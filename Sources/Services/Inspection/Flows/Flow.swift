@@ -60,7 +60,7 @@ package struct Flow {
 
     /// Returns the open flows of `instances`, each with the instance that reported it.
     package static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/flows")) })
+        let answers = AdminClient.send(instances.map { ($0.socket, .get("/flows")) })
         return zip(instances, answers).flatMap { instance, answer in
             let list = (try? answer.get())?.json?["flows"].list ?? []
             return list.map { (instance, Flow(json: $0)) }
@@ -111,7 +111,7 @@ package struct FlowTable {
     /// Formats a flow as a standalone line, for streaming output.
     package static func line(_ flow: Flow, seenBy workload: String) -> String {
         if flow.event == "gap" { return gapLine(flow, seenBy: workload) }
-        let cells = cells(flow, workload).map(Table.visible)
+        let cells = cells(flow, workload).map(Table.sanitized)
         return
             "\(cells[0])  \(cells[1])  \(cells[2]): \(cells[3]) -> \(cells[4]) \(cells[5]), \(flow.verdict), "
             + "sent \(cells[6]), received \(cells[7]), \(cells[8]), flow \(cells[9])"
@@ -124,7 +124,7 @@ package struct FlowTable {
         let text =
             "\(json["time"].text ?? "-")  gap  \(workload): \(json["lost"].integer ?? 0) records lost from "
             + "\(json["from"].text ?? "-") to \(json["until"].text ?? "-") (\(json["cause"].text ?? "-"))"
-        return Table.visible(text) + "\n"
+        return Table.sanitized(text) + "\n"
     }
 
     private static func cells(_ flow: Flow, _ workload: String) -> [String] {
@@ -135,9 +135,9 @@ package struct FlowTable {
         let reason = flow.event == "denied" && !rule.isEmpty ? rule : ending ?? rule
         return [
             json["time"].text ?? "-", flow.event, workload, flow.end("src"), flow.end("dst"),
-            json["protocol"].text ?? "-", Amount.bytes(json["bytes_sent"].integer),
-            Amount.bytes(json["bytes_recv"].integer),
-            Amount.duration(milliseconds: json["duration_ms"].integer),
+            json["protocol"].text ?? "-", HumanReadable.bytes(json["bytes_sent"].integer),
+            HumanReadable.bytes(json["bytes_recv"].integer),
+            HumanReadable.duration(milliseconds: json["duration_ms"].integer),
             String(flow.id.prefix(12)), reason,
         ]
     }

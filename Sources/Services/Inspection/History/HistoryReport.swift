@@ -53,15 +53,16 @@ package struct HistoryReport {
             isJSON
             ? "\(JSON.object(["history": .list(events.map(\.json)), "earlier": .number(earlier)]))\n"
             : HistoryReport.text(events)
-        return CommandOutput(text: text, warning: notes.map { Table.visible("note: \($0)") + "\n" }.joined())
+        return CommandOutput(
+            text: text, warning: notes.map { Table.sanitized("note: \($0)") + "\n" }.joined())
     }
 
     /// Makes the runner save its pending history: a request wakes it, and it saves before it handles the next one.
     ///
     /// - Returns: the domain's live hosts.
     private static func awaitRunner(_ paths: MeshPaths) -> [String] {
-        guard let runner = try? RunnerClient(paths), (try? runner.list()) != nil else { return [] }
-        return ((try? DomainHosts(runner)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
+        guard let runner = try? RunnerClient(paths), (try? runner.listInstances()) != nil else { return [] }
+        return ((try? DomainHosts(runner)?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
 
     private func chosen(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory.Event] {

@@ -36,7 +36,7 @@ package struct StoredHistory {
         let own = ImageHost.name(paths)
         read(paths.ownHistoryDirectory, of: own, nil)
         let hosts = isWhole ? FileBytes.names(in: paths.otherHistoriesDirectory).filter { $0 != own } : []
-        let key = hosts.isEmpty ? nil : try? OperatorKey.own(paths)
+        let key = hosts.isEmpty ? nil : try? OperatorKey.loadOrCreate(paths)
         for host in hosts {
             read("\(paths.otherHistoriesDirectory)/\(host)", of: host, key.map { SealKey(of: $0.key) })
         }

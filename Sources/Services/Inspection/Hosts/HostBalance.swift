@@ -13,7 +13,7 @@ struct HostBalance {
     let silent: Set<String>
 
     init(_ paths: MeshPaths) {
-        let hosts: [ViewedHost] = (try? DomainHosts.running(paths)?.all()) ?? []
+        let hosts: [ViewedHost] = (try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? []
         statuses = hosts.filter(\.isAlive).map(\.hostStatus)
         silent = Set(hosts.filter { !$0.isAlive }.map(\.hostStatus.host))
     }

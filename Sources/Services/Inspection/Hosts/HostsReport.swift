@@ -49,7 +49,7 @@ package struct HostsReport {
                     "here": .bool(host.isHere), "own": .bool(host.isOwn),
                     "version": host.version.isEmpty ? .null : .text(host.version),
                     "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),
-                    "manager": .bool(managers?.manages(host) ?? false),
+                    "manager": .bool(managers?.isManagerHost(host) ?? false),
                     "standby": .bool(managers?.mayTakeOver(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
                     "clock_ahead_seconds": .number(Int(host.clockAhead)),

@@ -63,7 +63,8 @@ final class DomainLogs {
             if !isHeld { printer.flush() }
             try flush(to: output)
             guard follows else { break }
-            calls?.resume { host in HostQuery(kind: .logs, details: stream(of: host).resuming(selection).json)
+            calls?.retryFailedCalls { host in
+                HostQuery(kind: .logs, details: stream(of: host).resuming(selection).json)
             }
             guard let calls, !isHeld || streams.contains(where: { $0.host != nil && $0.lines.isEmpty }) else {
                 usleep(50_000)
@@ -71,7 +72,9 @@ final class DomainLogs {
             }
             // Lines from other hosts interrupt the wait, so a short timeout is needed only for this host's own logs and for held lines.
             let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
-            receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: isIdle ? 500 : 50)
+            receive(
+                from: calls.hostsWithOpenCalls.filter { stream(of: $0).lines.isEmpty },
+                milliseconds: isIdle ? 500 : 50)
         }
         if own?.hasMissed == true || streams.contains(where: \.hasMissed) {
             try output([], "mesh: some output was discarded before it could be read\n")
@@ -152,7 +155,7 @@ final class DomainLogs {
 
     private func receive(from hosts: [String], milliseconds: Int32) {
         guard let calls else { return }
-        for host in Set(hosts).subtracting(calls.open) { stream(of: host).isBehind = false }
+        for host in Set(hosts).subtracting(calls.hostsWithOpenCalls) { stream(of: host).isBehind = false }
         for (host, event) in calls.events(of: hosts, milliseconds: milliseconds) {
             let stream = stream(of: host)
             switch event {

@@ -92,7 +92,7 @@ package final class HostLogs {
             !known.contains($0.path) && selection.matches($0.workload) && covers($0.workload)
                 && $0.program == selection.program ?? $0.program
         }
-        let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.list()) ?? []
+        let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.listInstances()) ?? []
         var found: [OutputDirectory] = []
         for directory in candidates {
             // Match by the writing process, because log directories aren't tied to an instance. One without a writer may belong

@@ -67,7 +67,7 @@ package struct LogsReport {
         if let workload = view.workloads(called: name).first, program == nil {
             return CommandError("no logs for \(workload) on the queried hosts", fix: "see mesh ps")
         }
-        if let guests = GuestInstance.named(name, in: view.paths).redirection() {
+        if let guests = GuestInstance.named(name, in: view.paths).runsInGuestError() {
             return CommandError(
                 guests.what, fix: "read its containers' output with docker logs or kubectl logs")
         }
@@ -105,7 +105,7 @@ package struct LogsReport {
         }
         guard found.isEmpty else { return found }
         let instances = (try? Instance.all(in: paths)) ?? []
-        if instances.contains(where: { $0.isCalled(name) }) {
+        if instances.contains(where: { $0.matchesName(name) }) {
             throw CommandError(
                 "\(name) has no log: its output goes to the terminal or process that started it",
                 fix: "start it without a terminal and with --log 10mb, or log: 10mb in its config file")

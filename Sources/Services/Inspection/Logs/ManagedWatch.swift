@@ -36,12 +36,12 @@ struct ManagedWatch {
         guard let runner = try RunnerClient(paths) else { return last.answer }
         let domain = try DomainHosts(runner)
         let told =
-            try domain?.all().flatMap { $0.hostStatus.details.instances ?? [] }.map {
+            try domain?.allHosts().flatMap { $0.hostStatus.details.instances ?? [] }.map {
                 $0.managedWorkload(at: KeyFiles.now())
             }
             ?? []
-        let rows = Dictionary(grouping: try runner.list() + told, by: \.workload)
-        let wanted = try domain?.placed().works.filter(\.shouldRun).map(\.workload) ?? []
+        let rows = Dictionary(grouping: try runner.listInstances() + told, by: \.workload)
+        let wanted = try domain?.placedWorkloads().works.filter(\.shouldRun).map(\.workload) ?? []
         return (wanted + rows.keys).filter { selection.matches($0.description) }.contains { name in
             rows[name]?.contains { $0.nextRun != nil || $0.state != .ended && $0.state != .stopped } ?? true
         }

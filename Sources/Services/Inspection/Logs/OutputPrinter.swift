@@ -53,7 +53,7 @@ package struct OutputPrinter {
         if prefixes.count != origins.count {
             let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
             let names: [String] = origins.map {
-                Table.visible(
+                Table.sanitized(
                     followsCompose
                         ? $0.containerLabel(among: containerLabels) + " "
                         : $0.label(withNamespace: !isOneProject))
@@ -83,9 +83,9 @@ package struct OutputPrinter {
             let name =
                 (namesWorkloads ? origin(directory)?.label(withNamespace: true) : origin(directory)?.program)
                 .map {
-                    Table.visible($0) + " "
+                    Table.sanitized($0) + " "
                 } ?? ""
-            remarks += "mesh: \(name)\(Table.visible(String(decoding: line.text, as: UTF8.self)))\n"
+            remarks += "mesh: \(name)\(Table.sanitized(String(decoding: line.text, as: UTF8.self)))\n"
             return
         }
         if line.isWhole, parts[source] == nil {

@@ -22,7 +22,7 @@ package struct HostFigures {
     package init(_ paths: MeshPaths) {
         self.paths = paths
         runner = try? RunnerClient(paths)
-        kept = (try? runner?.list()) ?? []
+        kept = (try? runner?.listInstances()) ?? []
         let slots = Dictionary(kept.map { ("\($0.workload) \($0.number)", $0.slot) }) { $1 }
         guard !slots.isEmpty, let history = try? StoredHistory(paths, isWhole: false) else { return }
         for entry in history.events.map(\.entry) where entry.kind == HistoryEntry.Kind.end.rawValue {
@@ -50,13 +50,13 @@ package struct HostFigures {
 
     /// Formats the `machine` JSON of a host as one line.
     package static func line(_ machine: JSON) -> String {
-        func bytes(_ key: String) -> String { Amount.bytes(machine[key].integer) }
+        func bytes(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
         let load = (machine["load_milli"].integer ?? 0) / 100
         let text =
             "\(machine["host"].text ?? "?"): load \(load / 10).\(load % 10) on \(machine["processors"].integer ?? 0) processors, "
             + "\(bytes("memory_available_bytes")) of \(bytes("memory_bytes")) memory available, "
             + "\(bytes("disk_free_bytes")) of \(bytes("disk_bytes")) disk free"
-        return Table.visible(text) + "\n"
+        return Table.sanitized(text) + "\n"
     }
 
     /// A line for each open alert of any host.
@@ -80,7 +80,7 @@ package struct HostFigures {
             "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate expires.",
             issuer.map { Double($0.notAfter.seconds) })
         if let hosts = try? DomainHosts(runner) {
-            for host in (try? hosts.all()) ?? [] {
+            for host in (try? hosts.allHosts()) ?? [] {
                 text.add(
                     "mesh_host_up", "Whether a host is reachable from this host.", host.isAlive ? 1 : 0,
                     ["host": host.hostStatus.host])

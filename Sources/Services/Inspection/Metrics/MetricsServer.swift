@@ -42,7 +42,7 @@ package struct MetricsServer {
     }
 
     static func response(to request: HTTPRequest, _ metrics: () -> String?) -> HTTPResponse {
-        guard request.isReading else { return .text(.notAllowed, "use GET") }
+        guard request.isReadOnlyMethod else { return .text(.notAllowed, "use GET") }
         guard request.path == ["metrics"] else { return .text(.notFound, "metrics are at /metrics") }
         guard let body = metrics() else { return .text(.unavailable, "cannot list the instances") }
         return HTTPResponse(type: "text/plain; version=0.0.4; charset=utf-8", body: Array(body.utf8))

@@ -50,8 +50,8 @@ package struct ProgramFigures {
 
     /// The memory usage as text: `400 MB`, or `400 MB/537 MB` with a limit.
     var memory: String {
-        Amount.bytes(json["memory_bytes"].integer)
-            + (json["memory_limit_bytes"].integer.map { "/" + Amount.bytes($0) } ?? "")
+        HumanReadable.bytes(json["memory_bytes"].integer)
+            + (json["memory_limit_bytes"].integer.map { "/" + HumanReadable.bytes($0) } ?? "")
     }
 
     /// The CPU limit as a suffix for a percentage, such as `/50` for half a CPU; empty without a limit.
@@ -64,7 +64,7 @@ package struct ProgramFigures {
         let end = json["last_end"].text.map { "\(json["last_end_time"].text ?? ""): \($0)" }
         return [
             ["memory", memory],
-            ["processor time", Amount.duration(milliseconds: json["cpu_ms"].integer) + limit],
+            ["processor time", HumanReadable.duration(milliseconds: json["cpu_ms"].integer) + limit],
             ["health", health], ["restarts", restarts], ["last end", end ?? "-"],
         ].filter { $0[1] != "-" }
     }

@@ -28,7 +28,7 @@ package enum InstanceProcesses {
                 "the caller has no operator key that covers all of \(names.sorted().joined(separator: ", "))",
                 fix: "run this command on a manager (see mesh hosts)")
         }
-        let instances: [ManagedWorkload] = (try RunnerClient(paths)?.list() ?? []).filter {
+        let instances: [ManagedWorkload] = (try RunnerClient(paths)?.listInstances() ?? []).filter {
             $0.process != 0 && names.contains($0.workload.description)
         }
         if let number = query.details["signal"].integer {

@@ -27,13 +27,13 @@ package enum PsReport {
         guard let runner else {
             return CommandOutput(
                 text: isJSON
-                    ? "\(JSON.object([.init(key: "workloads", value: .list([]))] + guests.members))\n"
+                    ? "\(JSON.object([.init(key: "workloads", value: .list([]))] + guests.jsonMembers))\n"
                     : "No managed workloads. Run mesh apply FILE to deploy a workload.\n" + guestTable)
         }
-        runner.keepAnswers()
+        runner.enableResponseCache()
         let domain = (try? DomainHosts(runner)) ?? nil
         let waiting: [PendingWorkload] =
-            ((try? PendingWorkload.onHome(DomainHosts(own: runner))) ?? [])
+            ((try? PendingWorkload.blockedOnHomeHost(DomainHosts(own: runner))) ?? [])
             + (domain.flatMap { try? PendingWorkload.all($0) } ?? [])
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainView(knowing: hosts, runner.paths, by: domain)
@@ -56,7 +56,7 @@ package enum PsReport {
                 .init(key: "workloads", value: .list(members)),
                 .init(key: "waiting", value: .list(waiting.map(\.json))),
             ]
-            return CommandOutput(text: "\(JSON.object(lists + guests.members))\n", exitCode: exitCode)
+            return CommandOutput(text: "\(JSON.object(lists + guests.jsonMembers))\n", exitCode: exitCode)
         }
         let hasHosts = view.known.contains { $0.hostStatus.host != view.own }
         let hasPorts: Bool = rows.contains { entrances[$0.kept.workload]?.text.isEmpty == false }
@@ -75,7 +75,9 @@ package enum PsReport {
             for program in programs(row) { table.add(PsReport.row(program, host: host.map { _ in "" })) }
         }
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
-        let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map { Table.visible($0) + "\n" }
+        let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map {
+            Table.sanitized($0) + "\n"
+        }
         return CommandOutput(
             text: table.text + troubles.joined() + waiting.map(\.text).joined() + guestTable,
             exitCode: exitCode)
@@ -93,7 +95,8 @@ package enum PsReport {
         let duration = program.isRunning ? WallTime.currentSeconds() - Int(program.since / 1000) : 0
         let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
         return [
-            "  \(program.name)", state, program.isRunning ? Amount.duration(seconds: max(0, duration)) : "",
+            "  \(program.name)", state,
+            program.isRunning ? HumanReadable.duration(seconds: max(0, duration)) : "",
             "\(program.restarts)",
         ]
             + host + [program.lastEnd.map(PsReport.text) ?? "-", ""]

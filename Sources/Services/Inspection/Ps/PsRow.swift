@@ -23,11 +23,13 @@ package struct PsRow {
         var rows = view.includesOwn ? list.rows.map { PsRow(kept: $0, waits: list.waits[$0.slot]) } : []
         let others = view.known.filter { $0.hostStatus.host != view.own }
         guard !others.isEmpty else { return rows }
-        let files = Dictionary(((try? view.domain?.placed().works) ?? []).map { ($0.workload, $0.source) }) {
+        let files = Dictionary(
+            ((try? view.domain?.placedWorkloads().works) ?? []).map { ($0.workload, $0.source) }
+        ) {
             $1
         }
         let now = WallTime.current()
-        let intruders = ReservedNamespace.intruders(among: files)
+        let intruders = ReservedNamespace.userWorkloads(among: files)
         let told = others.flatMap { other in
             instances(of: other.hostStatus, intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
@@ -83,10 +85,10 @@ package struct PsRow {
 
     var stateAndDuration: [String] {
         if isLost { return ["host doesn't answer", "-"] }
-        if kept.state == .ended, let duration = Amount.duration(until: kept.nextRun) {
+        if kept.state == .ended, let duration = HumanReadable.duration(until: kept.nextRun) {
             return ["runs next", "in \(duration)"]
         }
-        let duration = Amount.duration(seconds: Int(kept.duration.milliseconds / 1000))
+        let duration = HumanReadable.duration(seconds: Int(kept.duration.milliseconds / 1000))
         if kept.state == .waiting, waits == nil, host == nil || kept.duration.nanoseconds > 0 {
             return ["starts again", "in " + duration]
         }
@@ -104,6 +106,6 @@ package struct PsRow {
     }
 
     func adjusting(_ json: JSON) -> JSON {
-        (isLost ? json.adding(["state": .text("unknown"), "ready": .bool(false)]) : json).from(host)
+        (isLost ? json.adding(["state": .text("unknown"), "ready": .bool(false)]) : json).taggedWithHost(host)
     }
 }

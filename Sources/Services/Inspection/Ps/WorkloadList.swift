@@ -17,21 +17,21 @@ struct WorkloadList {
 
     /// - Parameter scopes: the deployment scopes to list, starting with this host's local scope.
     init(_ scopes: [DomainHosts]) throws(CommandError) {
-        rows = try scopes[0].runner.list()
+        rows = try scopes[0].runner.listInstances()
         var works: [PlacedWorkloadList.PlacedWorkload] = []
         for hosts in scopes {
-            let list = try hosts.placed()
+            let list = try hosts.placedWorkloads()
             try add(list, of: hosts)
             works += list.works
         }
         // Hide mesh's internal workloads unless they are in the `waiting` state, which indicates a problem.
-        let intruders = ReservedNamespace.intruders(among: works)
+        let intruders = ReservedNamespace.userWorkloads(among: works)
         rows = rows.filter { !$0.workload.isHidden(besides: intruders) || $0.state == .waiting }
             .sorted { $0.slot < $1.slot }
     }
 
     private mutating func add(_ list: PlacedWorkloadList, of hosts: DomainHosts) throws(CommandError) {
-        let view = try hosts.view()
+        let view = try hosts.placerSnapshot()
         setbacks += view.setbacks.map { host, setback in
             "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
         }

@@ -27,7 +27,7 @@ package struct EgressProblem {
 
     package var summary: String { "\(workloads.joined(separator: ", ")): \(error.what)" }
 
-    var text: String { Table.visible(summary) + "\n" + Table.visible("    \(error.fix)") + "\n" }
+    var text: String { Table.sanitized(summary) + "\n" + Table.sanitized("    \(error.fix)") + "\n" }
 
     var json: JSON {
         .object([

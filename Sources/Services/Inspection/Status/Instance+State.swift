@@ -45,7 +45,7 @@ extension Instance {
 
     var certificateState: String {
         guard let left = certificateSecondsLeft else { return "-" }
-        return left > 0 ? Amount.duration(seconds: left) : "expired"
+        return left > 0 ? HumanReadable.duration(seconds: left) : "expired"
     }
 
     var asJSON: JSON {

@@ -24,7 +24,7 @@ extension Instance {
     var toldTrouble: String {
         guard let stateTrouble else { return "" }
         let lines = ["\(workload) (\(label)): \(stateTrouble.text)", "    \(stateTrouble.fix)"]
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     var troubleJSON: JSON? {

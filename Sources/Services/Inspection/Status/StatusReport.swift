@@ -27,7 +27,7 @@ package enum StatusReport {
         let lines: [String] = instance.report["unprotected"].list.compactMap(\.text) + exposed
         guard !lines.isEmpty else { return "" }
         return "\n\(instance.workload) runs with --beside, so:\n"
-            + lines.map { "  \(Table.visible($0))\n" }.joined()
+            + lines.map { "  \(Table.sanitized($0))\n" }.joined()
     }
 
     private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {
@@ -48,7 +48,8 @@ package enum StatusReport {
                     instance.workload, report["version"].text ?? "-", instance.label, instance.state,
                     report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
                     "\(report["peers"].list.count)", report["flows_open"].integer.map(String.init) ?? "-",
-                    Amount.duration(seconds: report["uptime_seconds"].integer), instance.certificateState,
+                    HumanReadable.duration(seconds: report["uptime_seconds"].integer),
+                    instance.certificateState,
                 ] + (hasPrograms ? [program.memory, program.restarts, program.health] : []))
         }
         return table.text
@@ -147,7 +148,8 @@ package enum StatusReport {
                     String((one["instance"].text ?? "?").prefix(8)), call["target"].text ?? "?",
                     one["version"].text ?? "-", one["host"].text ?? "-", one["zone"].text ?? "-",
                     one["near"].text ?? "-",
-                    one["latency_us"].integer.map { Amount.milliseconds(microseconds: $0) + " ms" } ?? "-",
+                    one["latency_us"].integer.map { HumanReadable.milliseconds(microseconds: $0) + " ms" }
+                        ?? "-",
                     "\(one["flows"].integer ?? 0)",
                     all > 0 ? "\((one["taken"].integer ?? 0) * 100 / all) %" : "-",
                     one["left_out"].text.map { "it \($0)" } ?? "",

@@ -26,9 +26,9 @@ package struct TapLine {
         switch flow.event {
         case "close":
             parts.append(
-                "sent \(Amount.bytes(record["bytes_sent"].integer)), "
-                    + "received \(Amount.bytes(record["bytes_recv"].integer)) in "
-                    + Amount.duration(milliseconds: record["duration_ms"].integer))
+                "sent \(HumanReadable.bytes(record["bytes_sent"].integer)), "
+                    + "received \(HumanReadable.bytes(record["bytes_recv"].integer)) in "
+                    + HumanReadable.duration(milliseconds: record["duration_ms"].integer))
             parts.append(record["reason"].text ?? "")
         case "refused":
             parts.append(record["reason"].text ?? "")
@@ -37,7 +37,7 @@ package struct TapLine {
         }
         if !flow.id.isEmpty { parts.append("flow \(flow.id.prefix(12))") }
         parts.append("reported by \(workload)")
-        return Table.visible(parts.filter { !$0.isEmpty }.joined(separator: "  ")) + "\n"
+        return Table.sanitized(parts.filter { !$0.isEmpty }.joined(separator: "  ")) + "\n"
     }
 
     package func json(toldBy workload: String, instance: String) -> String {

@@ -29,7 +29,7 @@ package enum RequestsReport {
 
     /// - Parameter reports: each host's `TopWatch` report. The host name is nil for the local host.
     package static func rows(in reports: [(host: String?, report: JSON)]) -> [JSON] {
-        reports.flatMap { host, report in report["requests"].list.map { $0.from(host) } }
+        reports.flatMap { host, report in report["requests"].list.map { $0.taggedWithHost(host) } }
     }
 
     /// Formats `rows` as a table, or returns an empty string if there are none. Omits the HOST column if `ownHost` is nil.

@@ -37,7 +37,7 @@ struct TopSample {
 
     static func all(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
         let instances = try Instance.all(in: paths)
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
+        let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         let host = HostFigures(paths)
         return zip(instances, answers).map { instance, answer in
             var sample = TopSample(

@@ -24,7 +24,7 @@ package struct TopWatch {
     package mutating func report() throws(CommandError) -> JSON {
         let samples = try TopSample.all(in: reports.paths).filter { sample in
             reports.isShown(sample.instance.workload, named: workload != nil)
-                && workload.map(sample.instance.isCalled) ?? true
+                && workload.map(sample.instance.matchesName) ?? true
         }
         let rows = samples.map { sample in
             JSON.object(zip(TopWatch.titles, cells(sample)).map { JSON.Member(key: $0, value: .text($1)) })
@@ -52,11 +52,11 @@ package struct TopWatch {
         let rates = sample.rates(since: before[sample.instance.id])
         return [
             sample.instance.workload, sample.instance.label, sample.instance.state, "\(sample.peers)",
-            "\(sample.flowsOpen)", TopWatch.decimal(rates.opened), Amount.bytes(Int(rates.sent)),
-            Amount.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
+            "\(sample.flowsOpen)", TopWatch.decimal(rates.opened), HumanReadable.bytes(Int(rates.sent)),
+            HumanReadable.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
             rates.programProcessor.map { TopWatch.decimal($0 * 100) + sample.program.processorLimit } ?? "-",
             sample.program.memory, sample.program.restarts, sample.program.health,
-            TopWatch.decimal(rates.processor * 100), Amount.bytes(sample.memory),
+            TopWatch.decimal(rates.processor * 100), HumanReadable.bytes(sample.memory),
             sample.isPressed ? "PRESSED" : sample.recordsLost > 0 ? "\(sample.recordsLost) lost" : "kept",
         ]
     }

@@ -17,7 +17,7 @@ package struct TraceReport {
 
     // MARK: Text
 
-    package var text: String { Table.visible(title) + "\n" + ends + "\n" + timeline + "\n" + verdict }
+    package var text: String { Table.sanitized(title) + "\n" + ends + "\n" + timeline + "\n" + verdict }
 
     private var title: String {
         guard let entry = trace.last(.caller) ?? trace.last(.callee) else { return "flow \(trace.id)" }
@@ -54,9 +54,9 @@ package struct TraceReport {
         var table = Table(["TIME", "END", "EVENT", ">SENT", ">RECEIVED", ">AGE", "REASON"])
         for entry in trace.entries {
             table.add([
-                entry.time, entry.side.rawValue, entry.event, Amount.bytes(entry.sent),
-                Amount.bytes(entry.received),
-                Amount.duration(milliseconds: entry.record["duration_ms"].integer),
+                entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.sent),
+                HumanReadable.bytes(entry.received),
+                HumanReadable.duration(milliseconds: entry.record["duration_ms"].integer),
                 entry.record["reason"].text ?? "",
             ])
         }
@@ -76,7 +76,7 @@ package struct TraceReport {
             )
         }
         if lines.isEmpty { lines.append("Both ends agree.") }
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     // MARK: JSON

@@ -55,9 +55,9 @@ package struct DomainView {
     package init(knowing options: HostSelection, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
         self.paths = paths
         guard !options.local else { return }
-        if let domain = hosts ?? DomainHosts.running(paths) {
-            let list = try domain.placed()
-            (self.domain, known, own) = (domain, try domain.all(), list.host)
+        if let domain = hosts ?? DomainHosts.connectIfRunning(paths) {
+            let list = try domain.placedWorkloads()
+            (self.domain, known, own) = (domain, try domain.allHosts(), list.host)
             shared = Set(
                 list.works.map(\.workload)
                     + known.filter { $0.hostStatus.host != own }.flatMap(\.hostStatus.details.own))
@@ -127,7 +127,7 @@ package struct DomainView {
         )
     }
 
-    private mutating func note(_ text: String) { warning += Table.visible("mesh: \(text)") + "\n" }
+    private mutating func note(_ text: String) { warning += Table.sanitized("mesh: \(text)") + "\n" }
 
     /// Returns and clears the accumulated warnings.
     package mutating func takeWarning() -> String {
@@ -144,8 +144,8 @@ package struct DomainView {
     package mutating func gatherOthers(_ query: HostQuery) throws -> [(host: String, report: JSON)] {
         guard let calls = try call(query) else { return [] }
         var reports: [(host: String, report: JSON)] = []
-        while !calls.open.isEmpty {
-            for (host, event) in calls.events(of: calls.open) {
+        while !calls.hostsWithOpenCalls.isEmpty {
+            for (host, event) in calls.events(of: calls.hostsWithOpenCalls) {
                 if case .failed(let failure) = event { fail(host, failure) }
                 if case .bytes(let bytes) = event { reports.append((host, JSON(parsing: bytes) ?? .null)) }
             }
@@ -157,7 +157,7 @@ package struct DomainView {
     ///
     /// - Parameter lasts: whether the query is long-running, so that unreachable hosts are also called once they return.
     package func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
-        if lasts { domain?.runner.hangUp() }
+        if lasts { domain?.runner.disconnect() }
         let silent = known.filter {
             lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
         }.map(\.hostStatus.host)

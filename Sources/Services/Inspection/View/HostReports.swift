@@ -32,7 +32,7 @@ package struct HostReports {
             ])
         case .ends:
             let name = query.name ?? ""
-            let found = try instances(nil).filter { $0.isCalled(name) }
+            let found = try instances(nil).filter { $0.matchesName(name) }
             return .object([
                 "ends": .list(HostReports.told(by: found)),
                 "ended": .list(lastRights(of: name).map { .text($0.hex) }),
@@ -45,7 +45,7 @@ package struct HostReports {
 
     /// Returns whether to report `workload`. The internal workloads that transport queries are hidden unless requested by name.
     package func isShown(_ workload: String, named: Bool) -> Bool {
-        covers(workload) && (named || !HostSocket.isCarrier(workload))
+        covers(workload) && (named || !HostSocket.isHelperWorkload(workload))
     }
 
     private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
@@ -53,7 +53,7 @@ package struct HostReports {
     {
         let instances = if let all { all } else { try Instance.all(in: paths) }
         return instances.filter {
-            isShown($0.workload, named: withCarriers || name != nil) && name.map($0.isCalled) ?? true
+            isShown($0.workload, named: withCarriers || name != nil) && name.map($0.matchesName) ?? true
         }
     }
 
@@ -151,8 +151,8 @@ package struct HostReports {
 
     /// Returns each instance's status, configuration and leaf certificate, in the format that `ExplainedEnd` reads.
     package static func told(by instances: [Instance]) -> [JSON] {
-        let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
-        let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })
+        let configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) })
+        let certificates = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })
         return instances.indices.map { index in
             .object([
                 "instance": .text(instances[index].id), "status": instances[index].report,

@@ -9,7 +9,7 @@ import Workloads
 
 struct PlacedReasons {
     private let name: WorkloadName
-    private let opinions: [DomainHosts.Opinion]
+    private let opinions: [DomainHosts.HostExplanation]
     private let waiting: [PendingWorkload]
     private var takeover: TakeoverReport?
     /// A description of the last takeover (automatic failover).
@@ -17,24 +17,25 @@ struct PlacedReasons {
 
     /// Returns nil if the domain has no workload of this name.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
-        guard let hosts = DomainHosts.running(paths), let name = try hosts.workload(called: text) else {
+        guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.workload(called: text)
+        else {
             return nil
         }
         self.name = name
-        opinions = try hosts.opinions(of: name)
+        opinions = try hosts.hostExplanations(of: name)
         waiting = try PendingWorkload.all(hosts, of: name)
         guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }) else {
             return
         }
         takeover = try TakeoverReport(group, hosts)
-        let home = try hosts.all().first { $0.hostStatus.host == group.home }?.hostStatus
+        let home = try hosts.allHosts().first { $0.hostStatus.host == group.home }?.hostStatus
         lastTakeover = home?.details.record(of: group.volumes[0])?.takeover?.wording(on: group.home)
     }
 
     var text: String {
-        opinions.map { Table.visible("\(name): \($0.host) \($0.says)") + "\n" }.joined()
+        opinions.map { Table.sanitized("\(name): \($0.host) \($0.says)") + "\n" }.joined()
             + [lastTakeover, waiting.isEmpty ? takeover?.line : nil].compactMap { $0 }
-            .map { Table.visible("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
+            .map { Table.sanitized("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
     }
 
     var members: [JSON.Member] {

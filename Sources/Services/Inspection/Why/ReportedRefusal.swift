@@ -73,7 +73,9 @@ package struct ReportedRefusal {
     }
 
     package func text(at now: Int) -> String {
-        let age = WallTime.seconds(rfc3339: time).map { Amount.duration(seconds: max(0, now - $0)) + " ago" }
+        let age = WallTime.seconds(rfc3339: time).map {
+            HumanReadable.duration(seconds: max(0, now - $0)) + " ago"
+        }
         let often = count > 1 ? " (\(count) times)" : ""
         let caller =
             name("src").map(\.description) ?? (isOutbound ? workload : "\(WorkloadName.outsideClients)")
@@ -83,7 +85,7 @@ package struct ReportedRefusal {
                 "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(tried)\(often)\(by): \(rule)"
             ]
             + (fix.map { ["    \($0)"] } ?? [])
-        return lines.map { Table.visible($0) + "\n" }.joined()
+        return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
     package var json: JSON {
@@ -92,7 +94,8 @@ package struct ReportedRefusal {
             "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
             "tried": .text(tried), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
-        ]).adding(record.json["request"] == .null ? [:] : ["request": record.json["request"]]).from(host)
+        ]).adding(record.json["request"] == .null ? [:] : ["request": record.json["request"]]).taggedWithHost(
+            host)
     }
 }
 

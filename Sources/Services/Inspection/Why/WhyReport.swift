@@ -48,21 +48,25 @@ package struct WhyReport {
         if isJSON {
             var members =
                 [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
-                + guests.members
-            let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
+                + guests.jsonMembers
+            let troubles = reports.flatMap { host, report in
+                report["states"].list.map { $0.taggedWithHost(host) }
+            }
             if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
-            let egress: [JSON] = reports.flatMap { host, report in report["egress"].list.map { $0.from(host) }
+            let egress: [JSON] = reports.flatMap { host, report in
+                report["egress"].list.map { $0.taggedWithHost(host) }
             }
             if !egress.isEmpty { members.append(.init(key: "egress", value: .list(egress))) }
             return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
         }
-        let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
+        let states = Table.sanitizedLines(reports.compactMap { $0.report["text"].text }.joined())
         let scope: String = (workload.map { " for \($0)" } ?? "") + (guests.isEmpty ? "" : " on the hosts")
-        let none: String = Table.visible("No refused connections recorded\(scope).") + "\n"
+        let none: String = Table.sanitized("No refused connections recorded\(scope).") + "\n"
         let now = WallTime.currentSeconds()
         return view.completing(
             CommandOutput(
-                text: (placed?.text ?? "") + guests.note("for its own refusals, run mesh why") + states
+                text: (placed?.text ?? "") + guests.runsInGuestMessage("for its own refusals, run mesh why")
+                    + states
                     + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
     }
 }

@@ -39,7 +39,7 @@ package struct SiteExchange {
             throw CommandError("mesh-runner isn't running", fix: "try again")
         }
         let routes = try SitePlan.standing(runner).routes
-        let both = [peer, HostPeer.own(paths) ?? peer]
+        let both = [peer, HostPeer.local(paths) ?? peer]
         store = try SiteStore(paths)
         plan = SitePlan(routes)
         self.peer = peer
@@ -53,7 +53,7 @@ package struct SiteExchange {
         let exchange = try SiteExchange(with: link.peer, paths)
         func ask(_ request: Message) throws -> Message {
             try link.send(.sites(request.encoded()))
-            return try exchange.take(try link.answerBytes(within: 60))
+            return try exchange.take(try link.receiveBytesResponse(within: 60))
         }
         var second = exchange.message(after: try ask(exchange.message(after: nil)))
         second.awaited = exchange.commonDigest

@@ -74,7 +74,7 @@ package final class SiteStore {
     func merge(_ offered: [SiteRecord], areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
         try PrivateDirectory.make(directory, in: paths)
-        let lock = try CopiedFile(directory, O_RDONLY)
+        let lock = try SnapshotFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
         for record in offered {

@@ -44,7 +44,7 @@ package final class ScratchDirectory {
     private let paths: MeshPaths
 
     package init(_ paths: MeshPaths) throws {
-        path = "\(ScratchDirectory.parent(paths))/\(try KeyFiles.serial())"
+        path = "\(ScratchDirectory.parent(paths))/\(try KeyFiles.randomSerial())"
         self.paths = paths
         try PrivateDirectory.make(path, in: paths)
     }

@@ -56,7 +56,7 @@ struct SiteServer {
     }
 
     mutating func keep(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws {
-        let row = try runner.list().first { $0.workload == .sites }
+        let row = try runner.listInstances().first { $0.workload == .sites }
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let isUp: Bool = row?.state == .running || row?.state == .ending
         let held: [ServicePort] = isUp ? standing?.decodedConfiguration?.publish.map(\.port) ?? [] : []
@@ -214,7 +214,7 @@ struct SiteServer {
         if let account = SiteServer.account {
             for path in [fresh, directory] { lchown(path, account.user, gid_t.max) }
         }
-        guard rename(fresh, file) == 0 else { throw DiskSpace.failure(directory) }
+        guard rename(fresh, file) == 0 else { throw DiskSpace.writeError(directory) }
     }
 
     /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. A rejected config isn't written to the
@@ -227,11 +227,11 @@ struct SiteServer {
         let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
         // Reach the socket through `/proc/self/fd`, because the directory's path may be too long for a socket address.
-        let place = try CopiedFile(directory, O_RDONLY)
+        let place = try SnapshotFile(directory, O_RDONLY)
         defer { withExtendedLifetime(place) {} }
         let socket = "/proc/self/fd/\(place.descriptor)/\(CaddyConfiguration.socket)"
         guard let instance = Instance.directory(ofLauncher: process, in: paths),
-            case .success(let status) = AdminClient.ask(
+            case .success(let status) = AdminClient.send(
                 instance + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return false }
         let addresses =
@@ -244,12 +244,12 @@ struct SiteServer {
         let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
         defer { unlink(closing) }
         if let row, row.duration > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }
-        guard case .success(let answer) = AdminClient.ask([(socket, request)], timeout: 30_000)[0] else {
+        guard case .success(let answer) = AdminClient.send([(socket, request)], timeout: 30_000)[0] else {
             return false
         }
         if answer.isOK {
             for call in controller.noteLoaded(configuration.plan) {
-                _ = AdminClient.ask(
+                _ = AdminClient.send(
                     instance + "/" + MeshPaths.adminSocketName, .post("/cut", Array(call.spelling.utf8)))
             }
             try write(configuration)

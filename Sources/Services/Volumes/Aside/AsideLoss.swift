@@ -13,9 +13,12 @@ package struct AsideLoss {
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
-            let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) })
+            let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+                $0.volumes.contains(volume)
+            })
         else { return nil }
-        let statuses: [HostStatus] = (try DomainHosts.ofVolumes(paths)?.all() ?? []).map(\.hostStatus)
+        let statuses: [HostStatus] = (try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []).map(
+            \.hostStatus)
         let others: [String] = group.dataVolumes.filter { $0 != volume }
         var text: String =
             "\(group.part(with: volume).title) loses all writes to \(volume) since \(title) was set aside; "

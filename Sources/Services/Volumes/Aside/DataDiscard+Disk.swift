@@ -44,7 +44,7 @@ extension DataDiscard {
     /// Removes or sets aside the selected data, and returns one line of output per change.
     package func perform(_ directories: MeshDirectories) throws -> [String] {
         let paths: MeshPaths = directories.paths
-        let running: [ManagedWorkload] = try RunnerClient(paths)?.list() ?? []
+        let running: [ManagedWorkload] = try RunnerClient(paths)?.listInstances() ?? []
         if let instance = running.first(where: { $0.process != 0 && owners.contains($0.workload) }) {
             throw CommandError(
                 "\(instance.slot) was restarted, so its data was not removed", fix: "rerun the command")

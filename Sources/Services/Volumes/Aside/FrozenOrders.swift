@@ -69,8 +69,8 @@ package enum FrozenOrders {
     /// Re-signs the domain's orders that embed frozen files, and its `PinnedOrders`, as far as this host's key permits.
     package static func disarm(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
-        let works = try hosts.placed().works
-        let statuses = try hosts.all().map(\.hostStatus)
+        let works = try hosts.placedWorkloads().works
+        let statuses = try hosts.allHosts().map(\.hostStatus)
         let pinned: (WorkloadSpec) -> WorkloadSpec = try PinnedOrders.pinning(hosts)
         func disarmed(_ order: PlacementOrder, then change: (WorkloadSpec) -> WorkloadSpec = { $0 })
             -> PlacementOrder
@@ -110,7 +110,8 @@ package enum FrozenOrders {
 
     /// Returns a `mesh check` finding for each workload that isn't pinned to the host of a live volume that it uses.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let hosts = DomainHosts.ofVolumes(paths), let works = try? hosts.placed().works else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let works = try? hosts.placedWorkloads().works
+        else {
             return []
         }
         return works.compactMap { work in

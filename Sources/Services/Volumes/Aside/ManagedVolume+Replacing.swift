@@ -36,7 +36,7 @@ extension ManagedVolume {
     package func replace(by source: String, lineage: Lineage? = nil, _ paths: MeshPaths) throws {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: title, paths)
         let records = LineageRecords(paths: paths)
-        try records.locking(title) {
+        try records.withLock(title) {
             var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
             // Record now whether the directory has entries, so that the start check detects a change even if the service stays
             // stopped for long.
@@ -94,14 +94,14 @@ extension ManagedVolume {
     /// Sets the directory aside but retains its records, so that its services wait if no replacement content arrives.
     func vacate(_ paths: MeshPaths) throws {
         let records = LineageRecords(paths: paths)
-        try records.locking(title) {
+        try records.withLock(title) {
             guard var record = records.record(of: title), FileStatus(directory, followsLink: false) != nil
             else { return }
             // Clear the recorded location, because the user's directory would otherwise be linked again.
             (record.location, record.isMade) = ("", true)
             try records.write(record, of: title)
             let location: String = placeAside(paths)
-            guard Durable.rename(directory, to: location) else { throw DiskSpace.failure(location) }
+            guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
         }
     }
 
@@ -114,7 +114,7 @@ extension ManagedVolume {
                 "cannot create \(title): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check free disk space")
         }
-        for changed in [home, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
+        for changed in [home, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
     }
 
     /// Returns an unused path for a set-aside version, such as `data@a-20261224-120300`.
@@ -130,8 +130,8 @@ extension ManagedVolume {
     /// renamed.
     func setAside(_ paths: MeshPaths) throws {
         if FileStatus(directory, followsLink: false) != nil, case let location = placeAside(paths) {
-            guard Durable.rename(directory, to: location) else { throw DiskSpace.failure(location) }
+            guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
         }
-        VolumeRecords(paths: paths).forget(title)
+        VolumeRecords(paths: paths).removeRecords(title)
     }
 }

@@ -30,7 +30,7 @@ package enum OrphanedChanges {
                 $0.hasPrefix(MeshPaths.leftChangesPrefix)
             }
         }
-        guard !left().isEmpty, let lock = try? CopiedFile(paths.imageChangesDirectory, O_RDONLY) else {
+        guard !left().isEmpty, let lock = try? SnapshotFile(paths.imageChangesDirectory, O_RDONLY) else {
             return []
         }
         flock(lock.descriptor, LOCK_EX)
@@ -97,7 +97,7 @@ package enum OrphanedChanges {
         guard run.hasSucceeded else {
             throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
         }
-        for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
+        for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
     }
 
     /// A script that moves `$1` to `$2` unless `$1` is empty. A copy across file systems is staged at `$3`, so that a partial

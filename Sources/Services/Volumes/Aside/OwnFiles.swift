@@ -22,7 +22,7 @@ package struct OwnFiles: Equatable {
 
     /// - Parameter host: the host's name, or empty for a standalone host.
     package func warning(on host: String) -> String {
-        "\(workload) keeps \(Amount.bytes(bytes)) in \(directory)\(host.isEmpty ? "" : " on \(host)"), "
+        "\(workload) keeps \(HumanReadable.bytes(bytes)) in \(directory)\(host.isEmpty ? "" : " on \(host)"), "
             + "which is not a volume: "
             + "copies, moves and backups skip these files, and mesh down or a new image discards them"
     }
@@ -60,11 +60,11 @@ package struct OwnFiles: Equatable {
         let own: String = ImageHost.ownName(paths) ?? ""
         var found: [(host: String, files: OwnFiles)] =
             chosen ?? own == own ? here(paths).map { (own, $0) } : []
-        let domain: DomainHosts? = DomainHosts.ofVolumes(paths)
+        let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
         // A host's status lists the images of a new workload only after its next survey, so the orders are consulted too.
         let containers: Set<WorkloadName> = Set(
             StoredOrders.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
-        let others: [String] = ((try? domain?.all()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
+        let others: [String] = ((try? domain?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
             status in
             status.host != own && chosen ?? status.host == status.host
                 && status.details.generation >= HostStatus.Details.projectsGeneration

@@ -56,7 +56,7 @@ package struct VolumeRemoval {
         for volume in volumes {
             let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
             try VolumeRemoval.removeTrees([volume.directory], of: volume.title)
-            records.forget(volume.title)
+            records.removeRecords(volume.title)
             let left: String = try removeCopies(of: volume.title)
             warning += left
             outcomes.append(
@@ -73,7 +73,9 @@ package struct VolumeRemoval {
 
     /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses homes by them.
     package func waitUntilReported() throws(CommandError) {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return }
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+            return
+        }
         try hosts.waitForStatuses { status in
             status.details.copies(of: removedCopies[status.host] ?? []).isEmpty
                 && (status.host != own || status.volumes.isDisjoint(with: removedVolumes))
@@ -94,20 +96,22 @@ package struct VolumeRemoval {
     ///
     /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+            return ""
+        }
         let group = try hosts.groups().first { $0.volumes.contains(volume) }
         guard group?.home ?? own == own else { return "" }
         if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
         var left = ""
-        for host in try hosts.all()
+        for host in try hosts.allHosts()
         where host.hostStatus.details.copies(of: [volume]).contains(where: { $0.source == own }) {
             let name = host.hostStatus.host
-            if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil {
+            if host.isAlive, (try? HostLink(to: name, paths).request(.drop(volume: volume))) != nil {
                 removedCopies[name, default: []].append(volume)
                 continue
             }
             left +=
-                Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
+                Table.sanitized("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
                 + "\n"
         }
         return left

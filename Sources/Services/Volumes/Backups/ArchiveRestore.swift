@@ -40,7 +40,8 @@ enum ArchiveRestore {
     /// Whether an uncompressed archive lacks its final blocks of zeros. tar accepts a file that ends at or inside a header.
     private static func isTruncated(_ file: String) -> Bool {
         let (block, magic): (Int, [UInt8]) = (512, Array("ustar".utf8))
-        guard let status = FileStatus(file), status.isRegular, let archive = try? CopiedFile(file, O_RDONLY),
+        guard let status = FileStatus(file), status.isRegular,
+            let archive = try? SnapshotFile(file, O_RDONLY),
             (try? archive.read(magic.count, at: 257)) == magic
         else { return false }
         return status.size % block != 0 || status.size < 3 * block
@@ -78,7 +79,9 @@ enum ArchiveRestore {
             script, [file, draft, whole], into: home,
             eachSecond: RestoreProgress(into: home).report)
         guard run.hasSucceeded else {
-            if UserNamespaceRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
+            if UserNamespaceRun.lacksDiskSpace(for: [file], at: home) {
+                throw WriteFailure.diskFull(volume.title)
+            }
             throw CommandError(
                 "cannot restore \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "specify an archive created by mesh volume backup")

@@ -20,7 +20,7 @@ struct BackupDestination {
         self.group = group
         self.settings = settings
         self.paths = paths
-        users = try VolumeGroup.known(paths).filter { other in
+        users = try VolumeGroup.localAndDomainGroups(paths).filter { other in
             other.backups.contains { $0.repository == settings.repository }
         }.sorted { $0.title < $1.title }
     }

@@ -48,7 +48,7 @@ package struct BackupKey {
         guard let first = volumes.first else { return }
         let directory = BackupKey.directory(first, paths)
         try PrivateDirectory.make(directory, in: paths)
-        let lock = try CopiedFile(directory, O_RDONLY)
+        let lock = try SnapshotFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
         for name in volumes.map({ "of-" + ManagedVolume($0, in: paths).name }) + [id] {
@@ -70,7 +70,7 @@ package struct BackupKey {
             return false
         }
         return held(settings, of: group.volumes[0], paths) == nil
-            && HostPeer.own(paths)?.mayRun(group.workloads) == true
+            && HostPeer.local(paths)?.mayRun(group.workloads) == true
     }
 
     /// Returns the group's backup key from local storage, or else fetches it from another host and saves it.
@@ -78,12 +78,14 @@ package struct BackupKey {
     package static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backups.first ?? BackupSettings()
         if let key = held(settings, of: group.volumes[0], paths) { return key }
-        let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.hostStatus).filter {
-            $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
-        }
+        let others = try DomainHosts.connectIfSynced(paths)?.allHosts().filter(\.isAlive).map(\.hostStatus)
+            .filter {
+                $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
+            }
         for host in (others ?? []).map(\.host).shuffled() {
             guard
-                case .bytes(let bytes)? = try? HostLink(to: host, paths).ask(.key(volume: group.volumes[0])),
+                case .bytes(let bytes)? = try? HostLink(to: host, paths).request(
+                    .key(volume: group.volumes[0])),
                 case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
                 key.id == settings.keyID
             else { continue }

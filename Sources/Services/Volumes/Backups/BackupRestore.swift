@@ -35,13 +35,13 @@ package enum BackupRestore {
         }
         if choice == .newest, let last = backups.last(of: volume.title), last != backup {
             Notices.send(
-                Table.visible(
+                Table.sanitized(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
                         + "restore it with --at \(last.id.prefix(8))"
                 ) + "\n")
         }
         if !stopsAll { try VolumeRecovery.refuseOtherHome(volume.title, restoring: backup.volumes, paths) }
-        let groups: [VolumeGroup] = try VolumeGroup.known(paths)
+        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.title) }
         let foreign: [String] = group.map { self.volumes(apartFrom: $0, among: groups) } ?? []
         let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
@@ -63,7 +63,7 @@ package enum BackupRestore {
                 "warning: this backup lacks \(lacking), so the project's data will be from different times\n")
         }
         Notices.send(
-            Table.visible(
+            Table.sanitized(
                 "mesh: restoring the backup \(backup.id.prefix(8)) of \(WallTime.rfc3339(seconds: backup.seconds))"
             ) + "\n")
         let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
@@ -75,7 +75,7 @@ package enum BackupRestore {
                 "the backup \(backup.id.prefix(8)) is missing a volume that it lists",
                 fix: "inspect it with restic")
         }
-        try DiskSpace.sync(store.directory)
+        try DiskSpace.syncFileSystem(store.directory)
         if let typed {
             try typed.keep(for: volumes.map(\.title), paths)
             try continueWith(typed, at: repository, of: volume, paths)
@@ -104,17 +104,19 @@ package enum BackupRestore {
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
         guard let runner = try RunnerClient(paths),
-            let own = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume.title) })?
-                .backups
-                .first, own.password.isEmpty, own.keyID != key.id,
+            let own = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+                $0.volumes.contains(volume.title)
+            })?
+            .backups
+            .first, own.password.isEmpty, own.keyID != key.id,
             // Skip `host:` destinations, which have a separate repository for each key.
             own.host == nil, try place.map(BackupSettings.repository) ?? own.repository == own.repository
         else { return }
-        for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
+        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
             let names: [WorkloadName] = try hosts.groups().flatMap(\.members).map(\.spec.workload).filter {
                 $0.namespace == volume.namespace && hosts.mayOperate($0)
             }
-            try hosts.change(names) { order in
+            try hosts.changeOrders(names) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     let settings = spec.placement.data.backup, settings.repository == own.repository,
                     settings.keyID == own.keyID
@@ -132,11 +134,11 @@ package enum BackupRestore {
     ///
     /// - Returns: a line that reports the start or suggests the next step, or an empty string if no service is waiting.
     package static func resume(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths),
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths),
             let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
             try !HostDuty.isAlive(group.home, hosts)
         else { return "" }
-        let all = try hosts.all().map(\.hostStatus)
+        let all = try hosts.allHosts().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
             all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
             hosts.mayOperate(group)
@@ -158,10 +160,12 @@ package enum BackupRestore {
     ///
     /// - Parameter subject: a volume, or a namespace whose services aren't known.
     static func open(for subject: String, at repository: String?, _ paths: MeshPaths) throws -> Restic {
-        let group = try VolumeGroup.known(paths).first { $0.volumes.contains(subject) && !$0.backups.isEmpty }
+        let group = try VolumeGroup.localAndDomainGroups(paths).first {
+            $0.volumes.contains(subject) && !$0.backups.isEmpty
+        }
         var settings = group?.backups.first ?? BackupSettings()
         if let repository {
-            settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
+            settings.repository = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
                 try BackupSettings.repository(repository)
             }
         } else if group == nil {

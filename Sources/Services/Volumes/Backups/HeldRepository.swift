@@ -65,7 +65,7 @@ package struct HeldRepository {
             for kind in RepositoryRequest.kinds {
                 try PrivateDirectory.make("\(directory)/\(kind)", in: paths)
             }
-            try DiskSpace.sync(directory)
+            try DiskSpace.syncFileSystem(directory)
         case (.get, .list(let kind)):
             return response(
                 fields: ["Content-Type: application/vnd.x.restic.rest.v2"], body: Array("\(list(kind))".utf8))
@@ -95,7 +95,7 @@ package struct HeldRepository {
     private func read(_ path: String, _ request: RepositoryRequest) throws -> [UInt8] {
         guard let size = FileStatus(path)?.size else { return response("404 Not Found") }
         guard request.method == .get else { return response(length: size) }
-        let file = try CopiedFile(path, O_RDONLY)
+        let file = try SnapshotFile(path, O_RDONLY)
         guard let range = request.range else { return response(body: try file.read(size, at: 0)) }
         guard range.lowerBound < size else { return response("416 Range Not Satisfiable") }
         let first = range.lowerBound
@@ -114,11 +114,11 @@ package struct HeldRepository {
             )
         }
         // Check free space only for data packs, because removing older backups requires writing a lock and a new index.
-        if name.hasPrefix("data/") { try DiskSpace.need(body.count, at: directory) }
+        if name.hasPrefix("data/") { try DiskSpace.requireSpace(body.count, at: directory) }
         let parent = FilePath.directory(of: path)
         try PrivateDirectory.make(parent, in: paths)
         try KeyFiles.replace(path, body, draft: draft)
-        try DiskSpace.syncOne(Directory.parent(of: parent))
+        try DiskSpace.syncFile(Directory.parent(of: parent))
     }
 
     private func response(

@@ -43,13 +43,13 @@ struct RepositoryDirectory: RepositoryFiles {
         // Ignore `ENOENT`, because another host may have just moved the file.
         guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
         else {
-            throw DiskSpace.failure(aside)
+            throw DiskSpace.writeError(aside)
         }
     }
 
     /// Runs `body` under a lock file in the repository, which serializes the hosts that mount this directory.
     func locked<Value>(_ body: () throws -> Value) throws -> Value {
-        let lock = try CopiedFile(path + "/.lock", O_RDWR | O_CREAT)
+        let lock = try SnapshotFile(path + "/.lock", O_RDWR | O_CREAT)
         flock(lock.descriptor, LOCK_EX)
         defer { withExtendedLifetime(lock) { _ = unlink(path + "/.lock") } }
         return try body()
@@ -80,12 +80,12 @@ final class HeldRepositoryFiles: RepositoryFiles {
 
     /// Sends a request for the file `name`. Returns the response body, or nil for any status other than 200.
     private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
-        let response = try CommandError.at(host) {
+        let response = try CommandError.withHostPrefix(host) {
             let open = try link ?? RepositoryRelay.open(request, at: host, paths)
             link = open
             try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
             try open.send([UInt8]())
-            return try open.answerBytes(within: HostLink.silenceSeconds)
+            return try open.receiveBytesResponse(within: HostLink.silenceSeconds)
         }
         guard let (lines, body) = HTTPMessageHead.split(response),
             HTTPMessageHead(parsing: lines).status == 200

@@ -23,18 +23,20 @@ final class RepositoryRelay {
     private var knownFailure: CommandError?
 
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.ofVolumes(paths), try HostDuty.isAlive(host, hosts) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), try HostDuty.isAlive(host, hosts) else {
             throw CommandError(
                 "the backup host \(host) is unknown or unreachable", fix: "see mesh hosts")
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
-        let link = try CommandError.at(host) { try RepositoryRelay.open(request, at: host, paths) }
+        let link = try CommandError.withHostPrefix(host) {
+            try RepositoryRelay.open(request, at: host, paths)
+        }
         guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
             throw CommandError(
                 "cannot open a loopback port: \(errorText(errno))", fix: "see mesh check")
         }
         defer { close(listener) }
-        let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
+        let token = try KeyFiles.randomKey().withUnsafeBytes { Array($0).hex }
         let (own, other) = try FramedStream.pair()
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             signal(SIGCHLD, SIG_IGN)
@@ -62,7 +64,7 @@ final class RepositoryRelay {
         do {
             let link = try HostLink(to: host, paths)
             try link.send(request)
-            _ = try link.answer(within: HostLink.silenceSeconds)
+            _ = try link.receiveResponse(within: HostLink.silenceSeconds)
             return link
         } catch {
             guard tries > 1 else { throw error }
@@ -104,7 +106,7 @@ final class RepositoryRelay {
         else { return }
         try link.send(head.lines)
         try link.send(Array(head.rest) + rest)
-        let response = try link.answerBytes(within: 6 * HostLink.silenceSeconds)
+        let response = try link.receiveBytesResponse(within: 6 * HostLink.silenceSeconds)
         // Write the response in a child process, because restic may send its next request before it reads this response.
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             client.setTimeout(seconds: HostLink.workSeconds)

@@ -40,7 +40,8 @@ final class Restic {
             // Use the local directory if the backup host is unknown, because a host that has left its domain still has the
             // backups that it stored.
             func isKnown() throws -> Bool {
-                try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
+                try DomainHosts.connectIfSynced(paths)?.allHosts().contains { $0.hostStatus.host == host }
+                    ?? false
             }
             if host != ImageHost.ownName(paths), try isKnown() || FileStatus(command.repository) == nil {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
@@ -84,7 +85,7 @@ final class Restic {
     }
 
     private var isFull: Bool {
-        directory.map { (try? DiskSpace.need(Restic.packBytes, at: $0)) == nil } ?? false
+        directory.map { (try? DiskSpace.requireSpace(Restic.packBytes, at: $0)) == nil } ?? false
     }
 
     /// Deletes the backups beyond the retention `count`. This needs an exclusive lock, so a few may remain until the next run if
@@ -125,7 +126,7 @@ final class Restic {
         try inTurn { _ in
             let facts = try runBesideOthers(["stats", "--json", "--no-lock", "--", backup.id])
             let bytes = Int(JSON(parsing: facts)?["total_size"].integer ?? 0)
-            try DiskSpace.need(bytes, at: store.directory)
+            try DiskSpace.requireSpace(bytes, at: store.directory)
             command.progress = RestoreProgress(into: store.directory, expecting: bytes)
             defer { command.progress = nil }
             // Probe for `--sparse`, which restic supports from version 0.15 and rejects before.

@@ -136,7 +136,7 @@ struct RestoreCheck {
     }
 
     private func launch(_ file: String) throws {
-        let words = [try ProgramSearch.installed("mesh-launch"), "--config", file]
+        let words = [try ProgramSearch.requireMeshProgram("mesh-launch"), "--config", file]
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         let child = try Child {
             for variable in spec.inheritedEnvironment + spec.environment + places { putenv(strdup(variable)) }
@@ -172,8 +172,8 @@ struct RestoreCheck {
 
     private func ask(_ check: HealthCheck) -> String? {
         let child = try? Child {
-            let socket = try OrdersSocket(of: name.description, in: paths)
-            var run = try OrderedRun(check.runRequest, isInteractive: false, at: socket)
+            let socket = try LauncherCommandSocket(of: name.description, in: paths)
+            var run = try ExecSession(check.runRequest, isInteractive: false, at: socket)
             return try run.run() == .program(waitStatus: 0)
         }
         guard let child else { return "cannot start a process" }

@@ -11,13 +11,13 @@ package final class RestoreProgress {
 
     package init(into directory: String, expecting bytes: Int? = nil) {
         self.directory = directory
-        free = DiskSpace.room(at: directory) ?? 0
+        free = DiskSpace.availableBytes(at: directory) ?? 0
         progress.expected = bytes
     }
 
     /// Samples the free disk space, and sends a progress notice if one is due.
     package func report() {
-        let now: Int = min(free, DiskSpace.room(at: directory) ?? free)
+        let now: Int = min(free, DiskSpace.availableBytes(at: directory) ?? free)
         if now < free, let line = progress.add(free - now, at: MonotonicTime.millisecondsExcludingSuspend()) {
             Notices.send(line)
         }

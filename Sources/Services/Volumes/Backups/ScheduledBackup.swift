@@ -47,7 +47,7 @@ package struct ScheduledBackup {
         hasher.combine(group.backups)
         hasher.combine(volumes)
         hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
-        if let host = settings.host, let hosts = DomainHosts.ofVolumes(paths) {
+        if let host = settings.host, let hosts = DomainHosts.connectIfSynced(paths) {
             hasher.combine(try? HostDuty.isAlive(host, hosts))
         }
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
@@ -178,7 +178,7 @@ package struct ScheduledBackup {
         else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
         let run = try ToolRun.run(
-            [try ProgramSearch.installed(), "exec"] + places + [
+            [try ProgramSearch.requireMeshProgram(), "exec"] + places + [
                 owner.workload.description, "sh", "-c", before,
             ])
         guard run.hasSucceeded else {

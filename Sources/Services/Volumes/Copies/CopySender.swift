@@ -80,7 +80,7 @@ package final class CopySender {
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
         var record = record
-        record.sourceClock = VolumeRecords.clock
+        record.sourceClock = VolumeRecords.currentMilliseconds
         record.lineages = try points.offer(to: link.peer.host)
         let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.processor)
         try content.send(offer, over: link)
@@ -107,8 +107,8 @@ package final class CopySender {
             return
         }
         let link = try HostLink(to: host, paths)
-        record.sourceClock = VolumeRecords.clock
-        if same != nil, try link.ask(.unchanged(record, digest: content.digest)) == .done { return }
+        record.sourceClock = VolumeRecords.currentMilliseconds
+        if same != nil, try link.request(.unchanged(record, digest: content.digest)) == .done { return }
         try send(over: link)
     }
 
@@ -140,7 +140,7 @@ package final class CopySender {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
-                try CommandError.at(host) {
+                try CommandError.withHostPrefix(host) {
                     try current.renew(on: host, holder: view.status(of: host), isRoutine: isRoutine)
                 }
                 served.append(host)
@@ -167,7 +167,7 @@ package final class CopySender {
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
         for host in view.surplus(of: group, besides: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }
-            for volume in group.volumes { _ = try? link.ask(.drop(volume: volume, lineages: lineages)) }
+            for volume in group.volumes { _ = try? link.request(.drop(volume: volume, lineages: lineages)) }
         }
     }
 

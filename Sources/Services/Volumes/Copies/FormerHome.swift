@@ -20,7 +20,7 @@ package enum FormerHome {
         // Hold the volume's lock, because the service may be moving back here, and adopting a copy replaces the volume under the
         // same lock.
         for title in group.volumes {
-            try lineages.locking(title) {
+            try lineages.withLock(title) {
                 var local = VolumeController.Local()
                 local.records = VolumeRecords(paths: paths).all
                 local.lineages[title] = lineages.record(of: title)
@@ -36,7 +36,7 @@ package enum FormerHome {
                 let run = try UserNamespaceRun.run([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
-                if run.hasSucceeded { VolumeRecords(paths: paths).forget(title) }
+                if run.hasSucceeded { VolumeRecords(paths: paths).removeRecords(title) }
             }
         }
         store.remove()
@@ -51,7 +51,7 @@ package enum FormerHome {
         guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
-            try lineages.locking(title) {
+            try lineages.withLock(title) {
                 guard let record = lineages.record(of: title), record.lineage?.id == id,
                     record.chosenOver != nil, used[title].map({ $0.id != id }) == true
                 else { return }
@@ -102,12 +102,16 @@ package enum FormerHome {
     /// doesn't respond, so that the job is retried.
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
     {
-        guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { throw CommandError.silence }
+        guard let hosts = try DomainHosts.connectIfSynced(paths)?.allHosts() else {
+            throw CommandError.silence
+        }
         guard
             hosts.contains(where: {
                 $0.hostStatus.host == group.home && $0.hostStatus.details.lineages != nil
             })
         else { return nil }
-        return try CommandError.at(group.home) { try HostInventory.lineages(on: group.home, paths) }
+        return try CommandError.withHostPrefix(group.home) {
+            try HostInventory.lineages(on: group.home, paths)
+        }
     }
 }

@@ -28,7 +28,7 @@ package struct GroupMove {
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
         guard
-            let home = try hosts.all().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
+            let home = try hosts.allHosts().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
                 .hostStatus
         else {
             throw CommandError(
@@ -64,10 +64,12 @@ package struct GroupMove {
 
     private func returnToOrigin(_ link: HostLink) throws {
         try link.send(aside.map(HostMessage.useAside) ?? .returnToOrigin(volume: group.volumes[0]))
-        for line in String(decoding: try link.answerBytes(within: HostLink.workSeconds), as: UTF8.self).split(
+        for line in String(
+            decoding: try link.receiveBytesResponse(within: HostLink.workSeconds), as: UTF8.self
+        ).split(
             separator: "\n")
         {
-            Notices.send(Table.visible("mesh: \(host): \(line)") + "\n")
+            Notices.send(Table.sanitized("mesh: \(host): \(line)") + "\n")
         }
     }
 
@@ -79,7 +81,7 @@ package struct GroupMove {
         let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
         guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
-        let away = Amount.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
+        let away = HumanReadable.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
         let moved: OutcomeText = OutcomeText(
             "moved to \(host) with its data", json: "has moved to \(host) with its data")
         guard !group.members.allSatisfy(\.isStopped) else { return moved }
@@ -121,13 +123,14 @@ package struct GroupMove {
         var links: [String: HostLink] = [:]
         func link(_ name: String) throws -> HostLink {
             let link: HostLink =
-                try links[name] ?? CommandError.at(name) { try HostLink(to: name, hosts.runner.paths) }
+                try links[name]
+                ?? CommandError.withHostPrefix(name) { try HostLink(to: name, hosts.runner.paths) }
             links[name] = link
             return link
         }
         func ask(_ name: String, _ request: HostMessage) throws {
             let link: HostLink = try link(name)
-            try CommandError.at(name) { try link.ask(request) }
+            try CommandError.withHostPrefix(name) { try link.request(request) }
         }
         var (stoppedAt, sentAt): (Int, UInt64) = (0, 0)
         var pause: ServicePause?
@@ -140,7 +143,7 @@ package struct GroupMove {
                     try ask(host, .prepare(volume: volume))
                     _ = try link(group.home)
                     Notices.send(
-                        Table.visible("mesh: copying the data of \(group.title) to \(host)") + "\n")
+                        Table.sanitized("mesh: copying the data of \(group.title) to \(host)") + "\n")
                 case .send(let isLast): sentAt = try send(by: link(group.home), isLast: isLast)
                 case .stop(let current):
                     // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
@@ -209,7 +212,7 @@ package struct GroupMove {
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {
                     let outcome = try GroupMove(group, to: target, hosts).carryOut()
-                    Notices.send(Table.visible("mesh: \(group.title): \(outcome.text)") + "\n")
+                    Notices.send(Table.sanitized("mesh: \(group.title): \(outcome.text)") + "\n")
                     reasons = []
                 } catch { reasons.append("mesh: \(CommandError(error))") }
             }

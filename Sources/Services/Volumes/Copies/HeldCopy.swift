@@ -175,11 +175,11 @@ package struct HeldCopy {
         for (id, node) in index.nodes where node.isFile {
             let file: String = SnapshotStore.file(id, in: target.directory)
             guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else {
-                throw DiskSpace.failure(file)
+                throw DiskSpace.writeError(file)
             }
         }
         let pages = try PagedIndex(index, in: target.directory)
-        try DiskSpace.sync(target.directory)
+        try DiskSpace.syncFileSystem(target.directory)
         try KeyFiles.replace(target.directory + "/index", pages.root.encoded())
         var part: VolumeRecord = record
         (part.volumes, part.lineages) = (titles, record.lineages.filter { titles.contains($0.key) })
@@ -218,7 +218,7 @@ package struct HeldCopy {
         if FileStatus(indexFile) != nil {
             taken.remove()
             guard Durable.rename(store.directory, to: taken.directory) else {
-                throw DiskSpace.failure(taken.directory)
+                throw DiskSpace.writeError(taken.directory)
             }
         }
         if record.hasSeveralParts, keepsOnePoint {

@@ -14,7 +14,7 @@ package enum LastCopies {
     /// longer.
     package static func run() -> Never {
         let paths: MeshPaths = .current()
-        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
             let groups = try? hosts.groups().filter({ $0.home == view.list.host && $0.copies > 1 })
         else {
             AgentLog.write("skipping the final volume copies: the other hosts are unreachable")

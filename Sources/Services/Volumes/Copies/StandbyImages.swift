@@ -53,9 +53,9 @@ package enum StandbyImages {
     package static func fetch(_ selection: Selection = .all, of namespaces: Set<String>, _ paths: MeshPaths)
         throws
     {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else { return }
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths) else { return }
         var failure: (any Error)?
-        for work in try hosts.placed().works
+        for work in try hosts.placedWorkloads().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
             guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
             do { try fetch(selection, for: spec, paths) } catch { failure = error }

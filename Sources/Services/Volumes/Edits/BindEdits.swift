@@ -186,8 +186,8 @@ package struct BindEdits {
         let bytes: Int = edits.edits.reduce(0) { $0 + ($1.after?.size ?? 0) }
         guard bytes > Limits.editedBytesMaximum else { return }
         throw CommandError(
-            "the edited files total \(Amount.bytes(bytes)), which exceeds the limit of "
-                + "\(Amount.bytes(Limits.editedBytesMaximum))",
+            "the edited files total \(HumanReadable.bytes(bytes)), which exceeds the limit of "
+                + "\(HumanReadable.bytes(Limits.editedBytesMaximum))",
             fix: "move the large files away, and copy them with mesh cp")
     }
 
@@ -231,15 +231,15 @@ package struct BindEdits {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
             // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
-            guard try DomainHosts.ofVolumes(paths).map({ try HostDuty.isAlive(bind.home, $0) }) != false
+            guard try DomainHosts.connectIfSynced(paths).map({ try HostDuty.isAlive(bind.home, $0) }) != false
             else {
                 throw CommandError("\(bind.home) is not responding", fix: "see mesh ps")
             }
-            answer = try CommandError.at(bind.home) {
+            answer = try CommandError.withHostPrefix(bind.home) {
                 let link = try HostLink(to: bind.home, paths)
                 try link.send(
                     .edits(volume: bind.volume, workload: bind.workload.description, edits.encoded()))
-                return try link.answerBytes(within: HostLink.workSeconds)
+                return try link.receiveBytesResponse(within: HostLink.workSeconds)
             }
         }
         return try EditReview(canonical: answer)

@@ -20,7 +20,7 @@ package struct EditWriter {
     package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
     {
         let records = LineageRecords(paths: paths)
-        return try records.locking(volume.title) {
+        return try records.withLock(volume.title) {
             guard let record = records.record(of: volume.title), record.hold == nil,
                 FileStatus(volume.directory) != nil
             else {
@@ -52,7 +52,7 @@ package struct EditWriter {
     }
 
     static func apply(_ edits: FileEdits, to directory: String, aside: String) throws -> EditReview {
-        guard let root = FilePlace(root: directory) else { throw DiskSpace.failure(directory) }
+        guard let root = FilePlace(root: directory) else { throw DiskSpace.writeError(directory) }
         let review: EditReview = review(edits, in: root)
         if !edits.readsReview, let path = (review.databases + review.openFiles).first {
             throw CommandError(
@@ -172,7 +172,7 @@ package struct EditWriter {
         // Remove the temporary file, so that a failed write leaves nothing among the service's files.
         defer { if !isMounted { unlinkat(parent, draft, 0) } }
         if state.kind == .link {
-            try check(symlinkat(content.terminated, parent, draft))
+            try check(symlinkat(content.nulTerminated, parent, draft))
         } else {
             let flags: Int32 = O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (isMounted ? 0 : O_CREAT | O_EXCL)
             let file: Int32 = openat(parent, draft, flags, state.permissions)
@@ -214,30 +214,30 @@ package struct EditWriter {
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
             guard mkdir(target, 0o755) == 0 && Durable.syncDirectoryEntry(target) || errno == EEXIST,
                 FileStatus(target, followsLink: false)?.isDirectory == true
-            else { throw DiskSpace.failure(target) }
+            else { throw DiskSpace.writeError(target) }
             target += "/" + name
         }
         // Copy the file if it will be overwritten in place, or if linking fails because a user's directory is on another disk.
         if mounts.contains(path) || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
             try copy(place, state, to: target)
         }
-        guard Durable.syncDirectoryEntry(target) else { throw DiskSpace.failure(target) }
+        guard Durable.syncDirectoryEntry(target) else { throw DiskSpace.writeError(target) }
     }
 
     private func copy(_ place: FilePlace, _ state: FileState, to target: String) throws {
         if state.kind == .link {
             guard let content = state.content(place.name, in: place.parent),
-                symlink(content.terminated, target) == 0
-            else { throw DiskSpace.failure(target) }
+                symlink(content.nulTerminated, target) == 0
+            else { throw DiskSpace.writeError(target) }
             return
         }
-        guard let source = place.parent.child(place.name) else { throw DiskSpace.failure(target) }
-        let copy = try CopiedFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
+        guard let source = place.parent.child(place.name) else { throw DiskSpace.writeError(target) }
+        let copy = try SnapshotFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
         let step: Int = 1 << 20
         for offset in stride(from: 0, to: state.size, by: step) {
             try copy.write(try source.read(min(step, state.size - offset), at: offset), at: offset)
         }
-        guard fsync(copy.descriptor) == 0 else { throw DiskSpace.failure(target) }
+        guard fsync(copy.descriptor) == 0 else { throw DiskSpace.writeError(target) }
     }
 }
 

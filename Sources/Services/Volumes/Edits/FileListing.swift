@@ -140,7 +140,7 @@ extension FileListing {
             return links.compactMap { nanoseconds($0.directory) }.max().map { ($0, $0) }
         }
         guard VolumeWriters(of: [bind.volume], in: paths).launches.isEmpty,
-            let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+            let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
             let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
         else { return nil }
         let used: Int = Int(clamping: noted) * second

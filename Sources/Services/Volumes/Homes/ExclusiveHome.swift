@@ -17,8 +17,8 @@ package enum ExclusiveHome {
         throws -> [String]
     {
         let failures = try GroupMove.empty(host, besides: namespaces, hosts)
-        for name in try HostDuty.claims(of: host, hosts) {
-            try hosts.change([name]) { order in
+        for name in try HostDuty.assignedWorkloads(of: host, hosts) {
+            try hosts.changeOrders([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     spec.placement.home == host,
                     spec.volumes.isEmpty, !spec.mounts.contains(where: \.pinsWorkloadToHost),
@@ -71,7 +71,7 @@ extension HomeChoice.Refusal {
             )
         case .newestIsCopy(let held, let host):
             return CommandError(
-                "the newest data of \(name) is a copy on \(host), which is \(held.age) old",
+                "the newest data of \(name) is a copy on \(host), which is \(held.ageText) old",
                 fix:
                     "on that host, use it with mesh volume restore \(held.volumes[0]), "
                     + "or discard it with mesh volume remove"

@@ -67,7 +67,7 @@ package struct LostHome {
                 "\(name) can't start with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.wording(of: other))",
                 fix:
-                    "use that copy with --accept-age \(copies.typedAge(of: other)) \(name), "
+                    "use that copy with --accept-age \(copies.acceptAgeArgument(of: other)) \(name), "
                     + "or remove it there: mesh volume remove \(spec.volumes.joined(separator: " "))")
         case .noData:
             return CommandError(
@@ -76,7 +76,7 @@ package struct LostHome {
         case .tooOld(let copy):
             return CommandError(
                 "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
-                fix: "to accept that copy: --accept-age \(copies.typedAge(of: copy)) \(name)")
+                fix: "to accept that copy: --accept-age \(copies.acceptAgeArgument(of: copy)) \(name)")
         case .noHome(let reason): return reason.wording(for: spec)
         }
     }
@@ -100,7 +100,7 @@ package struct LostHome {
     /// - Returns: a line for each workload that starts, and the errors of the remaining workloads.
     package func giveUp(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (begun: [String], failures: String)
     {
-        let all: [DomainHosts.Host] = try hosts.all()
+        let all: [DomainHosts.Host] = try hosts.allHosts()
         try LostHome.refuseAlive(host, hosts)
         if !isConfirmed { try refuseMinority(of: all) }
         let result: (begun: [String], failures: String) = carryOut(hosts)
@@ -132,8 +132,8 @@ package struct LostHome {
             do {
                 if let held = move.data?.held {
                     let notice =
-                        "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
-                    Notices.send(Table.visible("mesh: \(notice)") + "\n")
+                        "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
+                    Notices.send(Table.sanitized("mesh: \(notice)") + "\n")
                     try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
                 }
                 if move.needsAcceptance {
@@ -145,7 +145,7 @@ package struct LostHome {
                 begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
             } catch {
                 failures +=
-                    Table.visible("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
+                    Table.sanitized("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
             }
         }
         return (begun, failures)
@@ -160,7 +160,7 @@ package struct LostHome {
             guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
                 let advice = ManagedVolume.advice(onAside: title)
             else { continue }
-            Notices.send(Table.visible("mesh: \(title) \(advice)") + "\n")
+            Notices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
         }
     }
 
@@ -170,8 +170,8 @@ package struct LostHome {
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
         do {
-            try CommandError.at(host) {
-                try HostLink(to: host, paths).ask(
+            try CommandError.withHostPrefix(host) {
+                try HostLink(to: host, paths).request(
                     .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
             }
         } catch {
@@ -183,8 +183,8 @@ package struct LostHome {
 
     /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
     package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        let claimed = Set((try? HostDuty.claims(of: host, hosts)) ?? [])
-        return try hosts.placed().works.filter { work in
+        let claimed = Set((try? HostDuty.assignedWorkloads(of: host, hosts)) ?? [])
+        return try hosts.placedWorkloads().works.filter { work in
             guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
                 !IdentityPattern.meshOwn.matches(work.workload),
                 let spec = try hosts.order(of: work.workload)?.spec
@@ -206,7 +206,7 @@ package struct LostHome {
             guard
                 case .failed(let reason, _) = try hosts.waitUntilPlaced(
                     name, awaitsOnlyLaunch: true, deadline: deadline),
-                try !hosts.all().contains(where: { other in
+                try !hosts.allHosts().contains(where: { other in
                     other.isAlive
                         && other.hostStatus.assignments.contains {
                             $0.key.workload == name && $0.value.standing == .ready
@@ -215,7 +215,7 @@ package struct LostHome {
             else { continue }
             let isLate: Bool = MonotonicTime.millisecondsExcludingSuspend() >= deadline
             let text: String = isLate ? "has not started within \(startSeconds) s" : reason
-            lines += Table.visible("mesh: \(name) \(text); see mesh why \(name)") + "\n"
+            lines += Table.sanitized("mesh: \(name) \(text); see mesh why \(name)") + "\n"
         }
         return lines
     }
@@ -227,12 +227,15 @@ package struct LostHome {
     package static func afterRemoval(of host: String, services names: [WorkloadName], _ paths: MeshPaths)
         -> (text: String, areRunning: Bool)
     {
-        guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return ("", names.isEmpty) }
+        guard let hosts = DomainHosts.connectIfRunning(paths), hosts.key != nil else {
+            return ("", names.isEmpty)
+        }
         do {
             // Wait for the store to reconnect instead of skipping this step, because nothing retries it later.
             let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
             guard
-                try hosts.runner.wait(deadline: deadline, recheck: 500, until: { try hosts.placed().isHeard })
+                try hosts.runner.wait(
+                    deadline: deadline, recheck: 500, until: { try hosts.placedWorkloads().isHeard })
             else {
                 throw CommandError(
                     "cannot start the services of \(host): this host has not synchronized with the domain",
@@ -243,12 +246,13 @@ package struct LostHome {
             Notices.send(problems)
             let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
             return (
-                begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+                begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),
                 problems.isEmpty && waiting.isEmpty
             )
         } catch {
             Notices.send(
-                Table.visible("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off") + "\n")
+                Table.sanitized("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off")
+                    + "\n")
             return ("", names.isEmpty)
         }
     }

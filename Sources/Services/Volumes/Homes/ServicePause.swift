@@ -31,7 +31,7 @@ package struct ServicePause {
         self.hosts = hosts
         self.names = orders.compactMap(\.spec?.workload)
         running = orders.map(\.subject).filter { !$0.isStopped }
-        time = hosts.nextTime(for: running)
+        time = hosts.nextTimestamp(for: running)
     }
 
     /// The signed orders that end the pause. They are timestamped directly after the pause's orders, so any other change takes
@@ -44,7 +44,7 @@ package struct ServicePause {
             entry.isPause = true
             return entry
         }
-        guard try entries.isEmpty || hosts.place(entries, at: time) else {
+        guard try entries.isEmpty || hosts.submitBatch(entries, at: time) else {
             throw CommandError.concurrentChange(of: names.map(\.description).joined(separator: ", "))
         }
     }
@@ -55,7 +55,7 @@ package struct ServicePause {
         for name in names {
             do {
                 let isUnchanged: Bool = try hosts.acceptedOrder(.order(name))?.issuedAt == time
-                try hosts.change([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
+                try hosts.changeOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
                     // Also match local orders by content, because the runner of an earlier release doesn't store their pause flag.
                     let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
                     return order.subject.isStopped && (order.isPause || isOwn)
@@ -73,7 +73,7 @@ package struct ServicePause {
     /// Resumes the services after the command has failed. A failure to resume is only printed, because the command throws its
     /// original error.
     package func resumeAfterFailure() {
-        do { try resume() } catch { Notices.send(Table.visible("mesh: \(CommandError(error))") + "\n") }
+        do { try resume() } catch { Notices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
     }
 
     /// Submits the resumption orders that the home host has stored. The runner verifies each, and rejects those superseded by a

@@ -23,11 +23,11 @@ package enum SplitEnd {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
-            return try HeldVolume(among: group.volumes, home: host, hosts) != nil
+            return try BlockedVolume(among: group.volumes, home: host, hosts) != nil
                 || details?.record(of: split.volume)?.epoch ?? 0 > group.epoch
                 || group.members.allSatisfy(\.isStopped)
         }
-        if try HeldVolume(among: group.volumes, home: host, hosts) != nil {
+        if try BlockedVolume(among: group.volumes, home: host, hosts) != nil {
             try VolumeRecovery.accept(group, .held, on: host, hosts.runner.paths)
         }
     }

@@ -19,8 +19,8 @@ package enum VolumeRecovery {
         guard !host.isEmpty, host != ImageHost.ownName(paths) else {
             return try VolumeExaminer(group, paths).accept(acceptance)
         }
-        try CommandError.at(host) {
-            try HostLink(to: host, paths).ask(.accept(volume: group.volumes[0], acceptance))
+        try CommandError.withHostPrefix(host) {
+            try HostLink(to: host, paths).request(.accept(volume: group.volumes[0], acceptance))
         }
     }
 
@@ -38,7 +38,7 @@ package enum VolumeRecovery {
 
     /// Returns the group that uses `volume`, or nil if there is none or its home host is unreachable.
     package static func living(_ volume: String, _ paths: MeshPaths) throws -> (VolumeGroup, DomainHosts)? {
-        guard let hosts = DomainHosts.ofVolumes(paths),
+        guard let hosts = DomainHosts.connectIfSynced(paths),
             let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }),
             try HostDuty.isAlive(group.home, hosts)
         else { return nil }
@@ -51,7 +51,7 @@ package enum VolumeRecovery {
         // Check only the services that use this volume, because the restore itself stops the project's other services.
         let part: VolumeGroup = group.part(with: volume)
         guard !part.members.allSatisfy(\.isStopped),
-            try HeldVolume(among: group.volumes, home: group.home, hosts) == nil
+            try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil
         else { return }
         throw CommandError(
             "\(part.volumes.joined(separator: ", ")) is in use by \(part.title) on \(group.home)",
@@ -61,7 +61,7 @@ package enum VolumeRecovery {
     /// The services that mount a volume and that a restore needn't stop, because they are stopped or wait for a blocked volume.
     static func idleUsers(of volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws -> [String] {
         let users: [VolumeGroup.Member] = group.members.filter { $0.spec.volumes.contains(volume) }
-        let home: HostStatus? = try hosts.all().map(\.hostStatus).first { $0.host == group.home }
+        let home: HostStatus? = try hosts.allHosts().map(\.hostStatus).first { $0.host == group.home }
         return users.filter { user in
             guard !user.isStopped, let home else { return true }
             return user.spec.volumes.contains { home.details.lineages?[$0]?.hold != nil }
@@ -92,7 +92,7 @@ package enum VolumeRecovery {
     {
         guard hosts.mayOperate(group) else { return "this host has no operator key for it" }
         guard group.fixedMount == nil else { return "it has a local mount" }
-        return group.candidates(among: try hosts.all()).contains(host)
+        return group.candidates(among: try hosts.allHosts()).contains(host)
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
@@ -141,11 +141,11 @@ package enum VolumeRecovery {
                 "\(group.title) can't leave \(group.home), and the copy is on \(copy.host)",
                 fix: "remove local: from its file, or restore a backup")
         }
-        try CommandError.at(group.home) { try reachHome(of: group, view, paths) }
-        try CommandError.at(copy.host) {
+        try CommandError.withHostPrefix(group.home) { try reachHome(of: group, view, paths) }
+        try CommandError.withHostPrefix(copy.host) {
             let link = try HostLink(to: copy.host, paths)
-            try link.ask(.prepare(volume: group.volumes[0]))
-            try link.ask(.adopt(volume: group.volumes[0], time: held.time))
+            try link.request(.prepare(volume: group.volumes[0]))
+            try link.request(.adopt(volume: group.volumes[0], time: held.time))
         }
         try hosts.group(withVolume: group.volumes[0]).rehome(on: copy.host, hosts)
         return (copy.host, held)
@@ -158,7 +158,11 @@ package enum VolumeRecovery {
         lines: [String], isUsed: Bool
     ) {
         let own: String? = ImageHost.ownName(paths)
-        guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
+        guard
+            let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+                $0.volumes.contains(volume)
+            })
+        else {
             return ([], true)
         }
         var lines: [String] = OriginDirectory.returnData(of: group, paths)
@@ -194,7 +198,8 @@ package enum VolumeRecovery {
             deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000, recheck: 500
         ) {
             () throws(CommandError) in
-            guard let status = try hosts.all().first(where: { $0.hostStatus.host == own })?.hostStatus else {
+            guard let status = try hosts.allHosts().first(where: { $0.hostStatus.host == own })?.hostStatus
+            else {
                 return false
             }
             return volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }.allSatisfy {

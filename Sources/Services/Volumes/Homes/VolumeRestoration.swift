@@ -37,7 +37,7 @@ package struct VolumeRestoration {
             throw error
         }
         for pause in pauses { try pause.resume() }
-        if let hosts = DomainHosts.ofVolumes(directories.paths) {
+        if let hosts = DomainHosts.connectIfSynced(directories.paths) {
             try VolumeRecovery.awaitStatus(of: restored.map(\.volume.title), hosts)
         }
     }
@@ -111,14 +111,15 @@ package struct VolumeRestoration {
         var finished: Set<String> = []
         for (volume, _) in chosen where !finished.contains(volume) {
             finished.formUnion(
-                try VolumeGroup.known(paths).first { $0.volumes.contains(volume) }?.volumes ?? [])
+                try VolumeGroup.localAndDomainGroups(paths).first { $0.volumes.contains(volume) }?.volumes
+                    ?? [])
             try putInEffect(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
         try warnOfOtherVolumes(in: namespace, paths)
     }
 
     private static func outcome(ofBackupAged seconds: Int) -> OutcomeText {
-        let age: String = Amount.duration(seconds: seconds)
+        let age: String = HumanReadable.duration(seconds: seconds)
         return OutcomeText("restored from a backup (\(age) old)", json: "is as it was backed up \(age) ago")
     }
 
@@ -136,7 +137,8 @@ package struct VolumeRestoration {
     /// Warns about the project's volumes that weren't restored, because a database's records may refer to files in them.
     private mutating func warnOfOtherVolumes(in namespace: String, _ paths: MeshPaths) throws {
         let others = Set(
-            try VolumeGroup.known(paths).filter { $0.namespace == namespace }.flatMap(\.dataVolumes)
+            try VolumeGroup.localAndDomainGroups(paths).filter { $0.namespace == namespace }.flatMap(
+                \.dataVolumes)
         )
         .subtracting(restored.map(\.volume.title))
         guard !others.isEmpty else { return }
@@ -178,8 +180,8 @@ package struct VolumeRestoration {
             return note(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
                 OutcomeText(
-                    "restored on \(host) from the copy of \(record.source) (\(record.age) old)",
-                    json: "is as it was on \(record.source) \(record.age) ago, and \(host) is its home"))
+                    "restored on \(host) from the copy of \(record.source) (\(record.ageText) old)",
+                    json: "is as it was on \(record.source) \(record.ageText) ago, and \(host) is its home"))
         }
         try volume.refuseRunning(directories)
         switch source {
@@ -218,8 +220,10 @@ package struct VolumeRestoration {
         }
         // Reject the version only if another host is known to have it, because a version that was just set aside isn't in any
         // status yet.
-        let owners: [String] = try hosts.all().map(\.hostStatus).filter { $0.volumes.contains(aside.title) }
-            .map(\.host)
+        let owners: [String] = try hosts.allHosts().map(\.hostStatus).filter {
+            $0.volumes.contains(aside.title)
+        }
+        .map(\.host)
         if let owner = owners.first, !owners.contains(group.home) {
             throw CommandError(
                 "\(aside.title) is on \(owner), and \(group.title) on \(group.home)",
@@ -246,7 +250,7 @@ package struct VolumeRestoration {
         note(
             record.volumes.map { ManagedVolume($0, in: paths) },
             OutcomeText(
-                "restored from the copy of \(record.source) (\(record.age) old)",
-                json: "is as it was on \(record.source) \(record.age) ago"))
+                "restored from the copy of \(record.source) (\(record.ageText) old)",
+                json: "is as it was on \(record.source) \(record.ageText) ago"))
     }
 }

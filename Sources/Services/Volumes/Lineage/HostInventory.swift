@@ -40,7 +40,7 @@ package enum HostInventory {
             ManagedVolume.all(in: paths).map(\.title).filter { ManagedVolume.advice(onAside: $0) != nil })
         let records = LineageRecords(paths: paths)
         for volume in (status.details.lineages ?? [:]).keys {
-            status.details.lineages?[volume] = records.locking(volume) {
+            status.details.lineages?[volume] = records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return nil }
                 guard record.hold == nil else { return record }
                 var gate = VolumeGate(
@@ -65,7 +65,9 @@ package enum HostInventory {
     static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
         let link = try HostLink(to: host, paths)
         try link.send(.inventory)
-        guard let status = try? HostStatus(canonical: try link.answerBytes(within: HostLink.silenceSeconds)),
+        guard
+            let status = try? HostStatus(
+                canonical: try link.receiveBytesResponse(within: HostLink.silenceSeconds)),
             status.host == host
         else { throw HostMessage.unexpected }
         return status

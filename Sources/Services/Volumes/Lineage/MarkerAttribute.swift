@@ -64,7 +64,7 @@ package enum MarkerAttribute {
 
     private static func inside(_ words: [String]) throws(CommandError) -> [UInt8]? {
         guard geteuid() != 0 else { return nil }
-        let run = try UserNamespaceRun.run([try ProgramSearch.installed(), subcommand] + words)
+        let run = try UserNamespaceRun.run([try ProgramSearch.requireMeshProgram(), subcommand] + words)
         return run.hasSucceeded ? run.output : nil
     }
 

@@ -86,7 +86,8 @@ package struct VolumeExaminer {
         // Refuse to start if the volumes were handed over, because each service has its own order, and this order may be stale
         // while the rest of the group has moved.
         return isAlone
-            || (try? DomainHosts.ofVolumes(paths)?.volumeView())?.isHandedOver(volumes, after: epoch) != true
+            || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.isHandedOver(volumes, after: epoch)
+                != true
     }
 
     /// Returns the volume's lineage if it needs confirmation from other hosts. Returns nil if this directory was explicitly
@@ -104,7 +105,7 @@ package struct VolumeExaminer {
                 && FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         guard !new.isEmpty else { return true }
-        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView() else { return false }
+        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView() else { return false }
         return new.allSatisfy { view.mayCreate($0, in: epoch) }
     }
 
@@ -145,7 +146,7 @@ package struct VolumeExaminer {
     package func accept(_ acceptance: HostMessage.Acceptance) throws {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
-            try records.locking(volume) {
+            try records.withLock(volume) {
                 let stored: LineageRecord? = records.record(of: volume)
                 let origin: String? = acceptance == .empty ? nil : self.origin(of: managed, stored)
                 let gate = VolumeGate(sighting: try MarkerAttribute.sighting(of: origin ?? managed.directory))
@@ -162,7 +163,7 @@ package struct VolumeExaminer {
     /// Returns the highest epoch of `volume` in this host's records, the deployment orders and the other hosts' statuses.
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
         let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.own(paths)])
-        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView() else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView() else {
             return stored
         }
         let ordered: [UInt64] = view.list.works.filter { $0.volumes.contains(volume) }.map(
@@ -178,7 +179,7 @@ package struct VolumeExaminer {
     }
 
     private func statuses() -> [HostStatus]? {
-        (try? DomainHosts.ofVolumes(paths)?.all())?.map(\.hostStatus).filter { $0.host != own }
+        (try? DomainHosts.connectIfSynced(paths)?.allHosts())?.map(\.hostStatus).filter { $0.host != own }
     }
 
     private func examine(among hosts: [HostStatus], epoch: UInt64?, prepares: Bool) -> [String:
@@ -202,7 +203,7 @@ package struct VolumeExaminer {
         -> LineageRecord.StartBlocker?
     {
         let managed = ManagedVolume(volume, in: paths)
-        return records.locking(volume) {
+        return records.withLock(volume) {
             let stored: LineageRecord? = records.record(of: volume)
             var record: LineageRecord
             do {

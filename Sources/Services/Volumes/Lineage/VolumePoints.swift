@@ -27,7 +27,7 @@ struct VolumePoints {
         var offered: [String: Lineage] = [:]
         for volume in volumes {
             let known: VolumePoint? = points[volume]
-            offered[volume] = try records.locking(volume) { () throws -> Lineage in
+            offered[volume] = try records.withLock(volume) { () throws -> Lineage in
                 guard var record = records.record(of: volume), record.hold == nil,
                     var lineage = record.lineage
                 else {
@@ -58,7 +58,7 @@ struct VolumePoints {
     /// few more offers.
     func confirm(by host: String) {
         for (volume, point) in points {
-            records.locking(volume) {
+            records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return }
                 record.lineage?.recordConfirmation(point, by: host)
                 try? records.write(record, of: volume)

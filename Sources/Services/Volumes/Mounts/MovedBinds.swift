@@ -11,7 +11,7 @@ package enum MovedBinds {
     ///
     /// - Parameter names: the workloads to report on, or nil for all.
     package static func lines(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
-        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
             let groups = try? hosts.groups()
         else { return [] }
         var lines: Set<String> = []

@@ -19,7 +19,7 @@ package enum OriginDirectory {
         let draft = "\(parent)/.link.\(getpid())"
         unlink(draft)
         guard symlink(path, draft) == 0, Durable.rename(draft, to: volume.directory) else {
-            throw DiskSpace.failure(volume.directory)
+            throw DiskSpace.writeError(volume.directory)
         }
     }
 
@@ -76,7 +76,7 @@ package enum OriginDirectory {
                 "; your edits of \(bind.paths(of: found.files)) were not applied, and are only in that directory"
         }
         let records = LineageRecords(paths: paths)
-        try records.locking(volume.title) {
+        try records.withLock(volume.title) {
             let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory, real, stale])
             guard run.hasSucceeded else {
                 throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")

@@ -56,7 +56,7 @@ package enum PinnedOrders {
 
     /// Returns a function that pins a spec. Reads the domain's state only once, for use with all its orders.
     static func pinning(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
-        let hosts: [ViewedHost] = try domain.all()
+        let hosts: [ViewedHost] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths
         var surroundings = MountRoles.Surroundings(hosts.filter(\.isAlive).map(\.hostStatus), paths)
         surroundings.movesAll = false
@@ -69,7 +69,9 @@ package enum PinnedOrders {
 
     /// For `mesh upgrade`: a line for each service that is about to be pinned.
     package static func notes(_ paths: MeshPaths) -> [String] {
-        guard let domain = DomainHosts.ofVolumes(paths), let pin = try? pinning(domain) else { return [] }
+        guard let domain = DomainHosts.connectIfSynced(paths), let pin = try? pinning(domain) else {
+            return []
+        }
         return StoredOrders.specs(in: paths).values.filter(\.mounts.isEmpty).map(pin).compactMap { spec in
             spec.mounts.first.map {
                 "note: \(spec.workload) stays on \(spec.placement.home) with \($0.displayName); apply its file again once all hosts are upgraded"

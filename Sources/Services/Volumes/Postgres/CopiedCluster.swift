@@ -23,8 +23,8 @@ struct CopiedCluster {
             let bytes = Array(name.utf8)
             return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
         }
-        func open(_ entry: Int?) -> CopiedFile? {
-            entry.flatMap { try? CopiedFile(SnapshotStore.file(entries[$0].node, in: directory), O_RDONLY) }
+        func open(_ entry: Int?) -> SnapshotFile? {
+            entry.flatMap { try? SnapshotFile(SnapshotStore.file(entries[$0].node, in: directory), O_RDONLY) }
         }
         let name = Array("pg_control".utf8)
         let found = entries.indices.filter { entries[$0].name == name }
@@ -35,7 +35,7 @@ struct CopiedCluster {
                 control: open(found[0])?.head(PostgresControl.bytesRead) ?? [],
                 pidFile: open(child("postmaster.pid", of: top))?.head(8_192) ?? [])
         else { return nil }
-        var segments: [Int: CopiedFile?] = [:]
+        var segments: [Int: SnapshotFile?] = [:]
         let log = PostgresLog(control: control) { number in
             if let known = segments[number] { return known }
             segments = segments.filter { $0.key >= number - 1 }
@@ -61,8 +61,10 @@ struct CopiedCluster {
         let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
             SnapshotStore.file($0, in: directory)
         }
-        try DiskSpace.need(part.nodes.values.reduce(0) { $0 + $1.size }, at: directory)
-        for path in [target, target + "/files"] where mkdir(path, 0o700) < 0 { throw DiskSpace.failure(path) }
+        try DiskSpace.requireSpace(part.nodes.values.reduce(0) { $0 + $1.size }, at: directory)
+        for path in [target, target + "/files"] where mkdir(path, 0o700) < 0 {
+            throw DiskSpace.writeError(path)
+        }
         for start in stride(from: 0, to: files.count, by: 1_000) {
             let run = try ToolRun.run(
                 ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
@@ -74,9 +76,9 @@ struct CopiedCluster {
         return try CopiedCluster(in: target)
     }
 
-    func segment(_ number: Int) -> CopiedFile? {
+    func segment(_ number: Int) -> SnapshotFile? {
         entry(ofSegment: number).flatMap {
-            try? CopiedFile(SnapshotStore.file($0.node, in: directory), O_RDONLY)
+            try? SnapshotFile(SnapshotStore.file($0.node, in: directory), O_RDONLY)
         }
     }
 
@@ -105,7 +107,7 @@ struct CopiedCluster {
     }
 
     func save() throws {
-        try DiskSpace.syncOne(directory + "/files")
+        try DiskSpace.syncFile(directory + "/files")
         try KeyFiles.replace(directory + "/index", index.encoded())
     }
 }

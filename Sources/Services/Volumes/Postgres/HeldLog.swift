@@ -110,7 +110,7 @@ package struct HeldLog {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
             guard CopyRules.mayDelete(continued, beside: lineages) else { return }
-            try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
+            try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             // Store the lineages even if the batch is ignored, because the home host treats the next response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
             try VolumeRecords(paths: paths).write(record)
@@ -118,7 +118,7 @@ package struct HeldLog {
         guard batch.start.identity == state.end.identity, batch.start.page == state.end.page,
             !batch.pages.isEmpty
         else { return }
-        var written: [Int: CopiedFile] = [:]
+        var written: [Int: SnapshotFile] = [:]
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page
             let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
@@ -126,18 +126,18 @@ package struct HeldLog {
                 number == 0 ? position == last : next.contains(position)
             else { throw HostMessage.unexpected }
             let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
-            let file = try written[segment] ?? CopiedFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
+            let file = try written[segment] ?? SnapshotFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
             state.end.page = position
             guard number > 0 || HeldLog.isLonger(page, than: file, at: offset) else { continue }
             if written.isEmpty {
-                try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
+                try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             }
             written[segment] = file
             try file.write(page, at: offset)
         }
-        for segment in written.keys { try DiskSpace.syncOne(file(ofSegment: segment)) }
+        for segment in written.keys { try DiskSpace.syncFile(file(ofSegment: segment)) }
         if !written.isEmpty {
-            try DiskSpace.syncOne(store.directory + "/files")
+            try DiskSpace.syncFile(store.directory + "/files")
             try save(state)
         }
         guard batch.outcome == .complete, batch.time > record.time, !record.hasSeveralParts else { return }
@@ -146,7 +146,7 @@ package struct HeldLog {
     }
 
     /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
-    private static func isLonger(_ page: [UInt8], than file: CopiedFile, at offset: Int) -> Bool {
+    private static func isLonger(_ page: [UInt8], than file: SnapshotFile, at offset: Int) -> Bool {
         guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
             return true
         }
@@ -187,7 +187,7 @@ package struct HeldLog {
         guard state.end.page == cluster.end else { return true }
         let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
         guard
-            let page = try? CopiedFile(file(ofSegment: number), O_RDONLY).read(
+            let page = try? SnapshotFile(file(ofSegment: number), O_RDONLY).read(
                 PostgresLog.pageBytes, at: offset),
             PostgresLog.position(of: page) == cluster.end, let held = cluster.segment(number)
         else { return false }
@@ -198,9 +198,9 @@ package struct HeldLog {
         var cluster: CopiedCluster = original
         let size = state.segmentBytes
         for number in state.start / size...state.end.page / size {
-            guard let source = try? CopiedFile(file(ofSegment: number), O_RDONLY) else { continue }
+            guard let source = try? SnapshotFile(file(ofSegment: number), O_RDONLY) else { continue }
             let path = cluster.makeSegment(number)
-            let target = try CopiedFile(path, O_RDWR | O_CREAT)
+            let target = try SnapshotFile(path, O_RDWR | O_CREAT)
             try target.resize(size)
             let first = max(state.start, number * size)
             let last = min(state.end.page, (number + 1) * size - 1)
@@ -211,13 +211,13 @@ package struct HeldLog {
                 else { continue }
                 try target.write(page, at: position % size)
             }
-            try DiskSpace.syncOne(path)
+            try DiskSpace.syncFile(path)
         }
         try cluster.save()
     }
 
     func remove() {
-        if unlink(stateFile) == 0 { try? DiskSpace.syncOne(store.directory) }
+        if unlink(stateFile) == 0 { try? DiskSpace.syncFile(store.directory) }
         store.remove()
     }
 

@@ -16,11 +16,11 @@ final class LiveCluster {
 
     private let volumes: [String]
     /// The open log segments, which stay readable after the server has removed or renamed them.
-    private var segments: [String: CopiedFile] = [:]
+    private var segments: [String: SnapshotFile] = [:]
     private var identity: [UInt8] = []
 
     // The clusters found by the current survey.
-    private var clusters: [CopiedFile] = []
+    private var clusters: [SnapshotFile] = []
     private var others = 0
     /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
     private var changed = 0
@@ -29,7 +29,7 @@ final class LiveCluster {
     init(in volumes: [String]) { self.volumes = volumes }
 
     func batch(from start: LogPosition) -> LogBatch {
-        let time = VolumeRecords.clock
+        let time = VolumeRecords.currentMilliseconds
         survey()
         guard clusters.count == 1, others <= LiveCluster.othersMaximum,
             let control = LiveCluster.control(of: clusters[0]), let directory = clusters[0].child("pg_wal")
@@ -58,7 +58,7 @@ final class LiveCluster {
             pages: found.pages)
     }
 
-    private static func control(of cluster: CopiedFile) -> PostgresControl? {
+    private static func control(of cluster: SnapshotFile) -> PostgresControl? {
         PostgresControl(
             control: cluster.child("global")?.child("pg_control")?.head(PostgresControl.bytesRead) ?? [],
             pidFile: cluster.child("postmaster.pid")?.head(8_192) ?? [])
@@ -69,11 +69,11 @@ final class LiveCluster {
         others = 0
         changed = 0
         for volume in volumes {
-            if let top = try? CopiedFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
+            if let top = try? SnapshotFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
         }
     }
 
-    private func visit(_ file: CopiedFile, depth: Int) {
+    private func visit(_ file: SnapshotFile, depth: Int) {
         if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)

@@ -49,7 +49,7 @@ package struct LogSender {
 
     /// Streams the log. A failure is stored in the volumes' records until the next snapshot is copied.
     package func run() throws {
-        do { try CommandError.at(host, follow) } catch {
+        do { try CommandError.withHostPrefix(host, follow) } catch {
             guard LogSender.isServer(server) else { return }
             CopySender.note("cannot send PostgreSQL's log to \(error)", group, paths)
             throw error
@@ -70,7 +70,7 @@ package struct LogSender {
         var rest = UInt32(0)
         var former = [[UInt8]]()
         while LogSender.isServer(server) {
-            let position = try link.answerBytes(within: HostLink.silenceSeconds)
+            let position = try link.receiveBytesResponse(within: HostLink.silenceSeconds)
             points?.confirm(by: host)
             points = nil
             sleep(rest)
@@ -104,7 +104,7 @@ package struct LogSender {
 
     /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
     private func current() throws -> (VolumeGroup, VolumeView)? {
-        guard let domain = DomainHosts.ofVolumes(paths),
+        guard let domain = DomainHosts.connectIfSynced(paths),
             let now = try domain.groups().first(where: {
                 $0.volumes == group.volumes && $0.home == group.home
             }), now.epoch == group.epoch

@@ -89,7 +89,7 @@ extension FileArchive {
         }
         for link in links {
             let path: String = "\(top)/\(link.path)"
-            guard symlink(link.content.terminated, path) == 0 || errno == EEXIST else {
+            guard symlink(link.content.nulTerminated, path) == 0 || errno == EEXIST else {
                 throw FileError(path, call: "symlink")
             }
         }

@@ -9,7 +9,7 @@ import Workloads
 
 package enum ProjectChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView(), view.hosts.count > 1 else {
+        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView(), view.hosts.count > 1 else {
             return []
         }
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.sorted { $0.workload < $1.workload }
@@ -47,11 +47,11 @@ package enum ProjectChecks {
 
     /// Returns the notes that `mesh ps` prints about projects that were applied on a host that is now unreachable.
     package static func notes(_ paths: MeshPaths) -> String {
-        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView(),
+        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView(),
             !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty
         else { return "" }
         return lostCheckouts(Array(StoredOrders.specs(in: paths).values), view).map {
-            Table.visible("note: \($0.text); \($0.fix)") + "\n"
+            Table.sanitized("note: \($0.text); \($0.fix)") + "\n"
         }.joined()
     }
 

@@ -66,11 +66,11 @@ package struct ProjectStore {
 
     /// The specs that may refer to archives: those of current and previous orders, and those of this host's instances.
     package var specs: [WorkloadSpec] {
-        StoredOrders.versions(in: paths)
+        StoredOrders.currentAndPreviousSpecs(in: paths)
             + FileBytes.names(in: paths.managedDirectory).flatMap { namespace in
                 let directory: String = "\(paths.managedDirectory)/\(namespace)"
                 return FileBytes.names(in: directory).filter { $0.contains(".") }.compactMap {
-                    WorkloadSpec.kept(in: "\(directory)/\($0)")
+                    WorkloadSpec.stored(in: "\(directory)/\($0)")
                 }
             }
     }

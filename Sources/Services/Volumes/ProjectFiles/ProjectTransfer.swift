@@ -27,8 +27,10 @@ package struct ProjectTransfer {
 
     /// Returns the other reachable hosts whose release supports project files.
     private func others() throws -> [HostStatus] {
-        guard let domain = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return [] }
-        return try domain.all().filter(\.isAlive).map(\.hostStatus).filter {
+        guard let domain = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+            return []
+        }
+        return try domain.allHosts().filter(\.isAlive).map(\.hostStatus).filter {
             $0.host != own && $0.details.lineages != nil
         }
     }
@@ -75,7 +77,8 @@ package struct ProjectTransfer {
                 try store.keep(bytes, as: digest)
             } else {
                 try link.send(.more)
-                try store.keep(try link.answerBytes(within: ProjectTransfer.answerSeconds), as: digest)
+                try store.keep(
+                    try link.receiveBytesResponse(within: ProjectTransfer.answerSeconds), as: digest)
             }
             return .done
         default: return nil
@@ -86,7 +89,7 @@ package struct ProjectTransfer {
     package func fetchMissing() throws {
         let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archives))
         let specs: [WorkloadSpec] = store.specs
-        let domain: DomainHosts? = DomainHosts.ofVolumes(paths)
+        let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
         let foreign = Set(
             specs.filter { domain?.mayOperate($0.workload) != true }.compactMap(\.appliedSource?.digest))
         let missing: Set<String> = try fetch(Set(specs.flatMap(\.archives)).subtracting(foreign))
@@ -107,7 +110,7 @@ package struct ProjectTransfer {
             guard let link = try? link(to: host, by: socket) else { continue }
             for digest in missing {
                 guard (try? link.send(.projectFiles(digest: digest))) != nil,
-                    let answer = try? link.answer(within: ProjectTransfer.answerSeconds)
+                    let answer = try? link.receiveResponse(within: ProjectTransfer.answerSeconds)
                 else { break }
                 guard case .bytes(let bytes) = answer, FileArchive.digest(of: bytes) == digest else {
                     continue
@@ -154,9 +157,9 @@ package struct ProjectTransfer {
             let workloads: [String] = names.map(\.description)
             guard let bytes = bytes(of: digest, for: link.peer, mountedBy: workloads) else { continue }
             try link.send(.offerFiles(digest: digest, workloads: workloads))
-            guard try link.answer(within: ProjectTransfer.answerSeconds) == .more else { continue }
+            guard try link.receiveResponse(within: ProjectTransfer.answerSeconds) == .more else { continue }
             try link.send(.bytes(bytes))
-            _ = try link.answer(within: ProjectTransfer.answerSeconds)
+            _ = try link.receiveResponse(within: ProjectTransfer.answerSeconds)
         }
     }
 }

@@ -20,7 +20,7 @@ enum OpenFiles {
             defer { close(directory) }
             guard let names = try? SnapshotScan.names(in: directory) else { return nil }
             for name in names {
-                let file = openat(directory, name.terminated, O_RDONLY | O_CLOEXEC)
+                let file = openat(directory, name.nulTerminated, O_RDONLY | O_CLOEXEC)
                 let count = file < 0 ? -1 : read(file, &buffer, buffer.count - 1)
                 let code = errno
                 if file >= 0 { close(file) }

@@ -42,7 +42,7 @@ package final class SnapshotStore {
         directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
         if purpose != .live { try PrivateDirectory.make(paths.snapshotsDirectory, in: paths) }
         lock = open(directory + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.failure(directory) }
+        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.writeError(directory) }
     }
 
     deinit { close(lock) }
@@ -81,7 +81,7 @@ package final class SnapshotStore {
     func make() throws {
         for path in [directory, directory + "/files", directory + "/pages"]
         where mkdir(path, 0o700) < 0 && errno != EEXIST {
-            throw DiskSpace.failure(path)
+            throw DiskSpace.writeError(path)
         }
     }
 

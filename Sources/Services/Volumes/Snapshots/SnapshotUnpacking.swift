@@ -17,13 +17,14 @@ enum SnapshotUnpacking {
     static func unpack(_ directory: String) throws -> String {
         let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
         let run = try UserNamespaceRun.unpack(
-            script, [try ProgramSearch.installed(), SnapshotWorker.subcommand, directory], into: directory)
+            script, [try ProgramSearch.requireMeshProgram(), SnapshotWorker.subcommand, directory],
+            into: directory)
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot unpack the snapshot: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check free disk space, and run mesh check to verify this user's subordinate ids")
         }
-        if run.output != syncedReport { try DiskSpace.sync(directory) }
+        if run.output != syncedReport { try DiskSpace.syncFileSystem(directory) }
         return directory + "/tree"
     }
 
@@ -35,18 +36,18 @@ enum SnapshotUnpacking {
         var paths: [[UInt8]] = []
         for entry in index.entries {
             paths.append((entry.parent.map { paths[$0] } ?? top) + [UInt8(ascii: "/")] + entry.name)
-            guard let node = index.nodes[entry.node], let path = paths.last?.terminated else { continue }
+            guard let node = index.nodes[entry.node], let path = paths.last?.nulTerminated else { continue }
             let result: Int32 =
                 switch node.type {
                 case S_IFDIR: mkdir(path, 0o700)
-                case S_IFLNK: symlink(node.content.terminated, path)
+                case S_IFLNK: symlink(node.content.nulTerminated, path)
                 case S_IFIFO: mkfifo(path, 0o600)
                 default: link(SnapshotStore.file(entry.node, in: directory), path)
                 }
             try check(result, entry)
         }
         for (entry, path) in zip(index.entries, paths).reversed() {
-            if let node = index.nodes[entry.node] { try describe(path.terminated, as: node, entry) }
+            if let node = index.nodes[entry.node] { try describe(path.nulTerminated, as: node, entry) }
         }
         // Sync each entry, so that owners and modes are durable too. If there are links or pipes, which can't be opened for that,
         // the caller syncs the file system.
@@ -59,7 +60,7 @@ enum SnapshotUnpacking {
     }
 
     private static func sync(_ path: [UInt8]) -> Bool {
-        let file: Int32 = open(path.terminated, O_RDONLY | O_NOFOLLOW)
+        let file: Int32 = open(path.nulTerminated, O_RDONLY | O_NOFOLLOW)
         guard file >= 0 else { return false }
         defer { close(file) }
         return fsync(file) == 0
@@ -72,7 +73,7 @@ enum SnapshotUnpacking {
         if node.type != S_IFLNK { try check(chmod(path, node.mode & 0o7777), entry) }
         for attribute in node.attributes {
             let result = mesh_set_attribute(
-                path, attribute.name.terminated, attribute.value, attribute.value.count)
+                path, attribute.name.nulTerminated, attribute.value, attribute.value.count)
             // Ignore file systems that don't support extended attributes, as tar does.
             if result < 0, errno != ENOTSUP { try check(result, entry) }
         }

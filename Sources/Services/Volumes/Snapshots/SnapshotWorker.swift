@@ -27,7 +27,10 @@ package final class SnapshotWorker {
 
     static func spawn(_ task: [String], input: Int32, output: Int32?) throws -> pid_t {
         let words =
-            [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
+            [
+                try ProgramSearch.requireMeshProgram("mesh-launch"), "--inside-ids",
+                try ProgramSearch.requireMeshProgram(),
+            ]
             + [SnapshotWorker.subcommand] + task
         let start = ChildProcess(
             words,

@@ -31,7 +31,7 @@ package struct VolumeWriters: Equatable {
             else { continue }
             guard !configuration.images.isEmpty, access("\(directory)/\(MeshPaths.drainingName)", F_OK) != 0
             else { continue }
-            let spec: WorkloadSpec? = WorkloadSpec.kept(configuration.workload, in: paths)
+            let spec: WorkloadSpec? = WorkloadSpec.stored(configuration.workload, in: paths)
             let redirected: [Mount] = spec?.mounts.filter(\.isBackedByImplicitVolume) ?? []
             let mounted: [String] =
                 configuration.namedVolumes { withReaders || !$0.isReadOnly }

@@ -13,7 +13,7 @@ package enum HomeChange {
     /// Fails a service over to `host`. Returns a line for the log, or nil if the job no longer applies, as when another host
     /// acted first.
     package static func takeOver(_ job: VolumeJob, by host: String, _ paths: MeshPaths) throws -> String? {
-        guard let hosts = DomainHosts.ofVolumes(paths),
+        guard let hosts = DomainHosts.connectIfSynced(paths),
             let group = try hosts.groups().first(where: job.isFor),
             let copy = try hosts.volumeView().successor(of: group), copy.host == host
         else { return nil }
@@ -27,7 +27,7 @@ package enum HomeChange {
     /// hasn't seen yet still wins.
     package static func regroup(_ job: VolumeJob, by keys: [WorkloadName: String], _ paths: MeshPaths) throws
     {
-        guard let hosts = DomainHosts.ofVolumes(paths), let signer = hosts.key,
+        guard let hosts = DomainHosts.connectIfSynced(paths), let signer = hosts.key,
             try hosts.groups().contains(where: job.isFor)
         else { return }
         for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
@@ -47,7 +47,8 @@ package enum HomeChange {
     }
 
     package static func repair(_ job: VolumeJob, home: String, _ paths: MeshPaths) throws -> String? {
-        guard let hosts = DomainHosts.ofVolumes(paths), let first = try hosts.groups().first(where: job.isFor)
+        guard let hosts = DomainHosts.connectIfSynced(paths),
+            let first = try hosts.groups().first(where: job.isFor)
         else { return nil }
         // Without a failover lease, verify that the new home may run the service, because this job rests on a single status,
         // which any host can write.

@@ -25,7 +25,7 @@ extension DomainWorld {
     ) -> SimulatedProcess {
         trace(host, "TYPES mesh \(title)")
         return start("mesh " + title, on: host, origin: .init(kind, at: time)) { _ in
-            DomainWorld.exitCode { try command(try DomainHosts.needed(MeshDirectories())) }
+            DomainWorld.exitCode { try command(try DomainHosts.connectOrStart(MeshDirectories())) }
         }
     }
 
@@ -86,7 +86,7 @@ extension DomainWorld {
                 (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
                 let next = PlacementOrder.Subject.run(
                     spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
-                _ = try hosts.place([DomainHosts.BatchEntry(next, expecting: last.subject)])
+                _ = try hosts.submitBatch([DomainHosts.BatchEntry(next, expecting: last.subject)])
             }
         }
     }
@@ -120,7 +120,7 @@ extension DomainWorld {
         let waiting: [VolumeGroup] = insists ? host.groups.filter { $0.home == name } : []
         let view: VolumeView = host.view
         let copies: [VolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
-        let ages: [String?] = copies.map { all in all.living(but: name).map(all.typedAge) }
+        let ages: [String?] = copies.map { all in all.living(but: name).map(all.acceptAgeArgument) }
         let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
         if !view.isAlive(name) { ledger.declaredOff.insert(name) }
         return type("hosts drain \(name) --off", as: .lostHome, on: host) { hosts in
@@ -159,7 +159,7 @@ extension DomainWorld {
     func move(_ volume: String, to target: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.group(withVolume: volume)
-            guard group.candidates(among: try hosts.all()).contains(target) else { return }
+            guard group.candidates(among: try hosts.allHosts()).contains(target) else { return }
             Notices.send(try GroupMove(group, to: target, hosts).carryOut().text)
         }
     }
@@ -168,7 +168,7 @@ extension DomainWorld {
     func accept(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume accept \(volume)", as: .acceptance, on: host) { [unowned self] hosts in
             let group: VolumeGroup = try hosts.group(withVolume: volume)
-            guard try HeldVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
+            guard try BlockedVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
             try VolumeRecovery.accept(group, hosts)
             count(.acceptance)
         }

@@ -44,7 +44,7 @@ extension DomainWorld {
     }
 
     private func reconcile(_ jobs: inout VolumeJobs, _ state: AgentState, as agent: SimulatedProcess) throws {
-        let domain: DomainHosts? = DomainHosts.ofVolumes(DomainWorld.paths)
+        let domain: DomainHosts? = DomainHosts.connectIfSynced(DomainWorld.paths)
         let wanted: [AgentJob] = jobs.desiredJobs(
             for: try domain?.groups() ?? [], domain, try domain?.volumeView())
         guard !agent.isKilled else { return }
@@ -90,7 +90,7 @@ extension DomainWorld {
         let process = SimulatedProcess(
             "set-up", on: hosts[0], origin: .init(.other, at: 0), in: self, body: nil)
         process.files = [:]
-        process.enter { SharedCaller(DomainWorld.paths).enterJob() }
+        process.enter { SharedCaller(DomainWorld.paths).prepareForkedJob() }
         precondition(Array(process.files.keys) == [SimulatedProcess.agentDescriptor])
     }
 

@@ -12,7 +12,7 @@ import Testing
             "default/web",
             ["/a": .init(200, text), "/b": .init(409, text, chunk: 7_001), "/c": .init(200, "", chunk: 1)])
         let socket = mesh.directory + "/instances/3f9a01c2d4e5f607/admin.sock"
-        let answers = AdminClient.ask([
+        let answers = AdminClient.send([
             (socket, .get("/a")), (socket, .post("/b", [1, 2])), (socket, .get("/c")),
         ])
         #expect(answers[0] == .success(AdminAnswer(status: 200, body: Array(text.utf8))))
@@ -73,7 +73,7 @@ import Testing
         let silent = try listeningSocket(mesh.directory + "/silent.sock")
         defer { close(silent) }
         let instances = mesh.directory + "/instances/"
-        let answers = AdminClient.ask(
+        let answers = AdminClient.send(
             [
                 (mesh.directory + "/silent.sock", .get("/status")),
                 (instances + "aaaaaaaaaaaaaaaa/admin.sock", .get("/")),
@@ -88,7 +88,7 @@ import Testing
 
     @Test("a path that is too long for a socket is an error, not a crash")
     func longPath() {
-        let answer = AdminClient.ask("/" + String(repeating: "x", count: 200), .get("/"))
+        let answer = AdminClient.send("/" + String(repeating: "x", count: 200), .get("/"))
         guard case .failure(.unreachable) = answer else { return #expect(Bool(false), "\(answer)") }
     }
 }

@@ -31,7 +31,7 @@ struct TarFilterTests {
         var (filter, output) = (TarFilter(options), [UInt8]())
         let whole = stream + TarHeader.end
         for start in stride(from: 0, to: whole.count, by: step) {
-            try filter.take(whole[start...].prefix(step), into: &output)
+            try filter.filter(whole[start...].prefix(step), into: &output)
         }
         return try output + filter.finish()
     }

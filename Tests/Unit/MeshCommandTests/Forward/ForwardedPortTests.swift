@@ -60,7 +60,7 @@ import Testing
         let second = try OpenedPort(try ForwardedPort(parsing: "db:\(first.port)", namespace: "default"))
         defer { close(second.listener) }
         #expect(first.port >= 47311 && second.port > first.port)
-        #expect(second.place == "127.0.0.1:\(second.port)")
+        #expect(second.endpointText == "127.0.0.1:\(second.port)")
         let taken = #expect(throws: CommandError.self) {
             try OpenedPort(try ForwardedPort(parsing: "\(first.port):db:1", namespace: "default"))
         }

@@ -57,25 +57,25 @@ struct RetirementTests {
 
     @Test("the wait is reported once, and fails at the stop timeout plus its margin")
     func bound() {
-        var wait = RetirementWait(stopTimeout: .seconds(10), limit: nil, at: 0)
-        let end: Int = 10_000 + RetirementWait.marginMilliseconds
-        let steps: [RetirementWait.Step] = [0, 2_001, end - 1, end].map {
-            wait.next(hosts: ["b"], silentHosts: [], at: $0)
+        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: nil, at: 0)
+        let end: Int = 10_000 + ReplacedInstanceWait.marginMilliseconds
+        let steps: [ReplacedInstanceWait.Step] = [0, 2_001, end - 1, end].map {
+            wait.nextStep(hosts: ["b"], silentHosts: [], at: $0)
         }
         #expect(steps == [.wait, .report(hosts: ["b"]), .wait, .timedOut(hosts: ["b"])])
     }
 
     @Test("the command's own deadline ends the wait earlier")
     func limit() {
-        var wait = RetirementWait(stopTimeout: .seconds(10), limit: 500, at: 0)
-        #expect(wait.next(hosts: ["b"], silentHosts: [], at: 499) == .wait)
-        #expect(wait.next(hosts: ["b"], silentHosts: [], at: 500) == .timedOut(hosts: ["b"]))
+        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: 500, at: 0)
+        #expect(wait.nextStep(hosts: ["b"], silentHosts: [], at: 499) == .wait)
+        #expect(wait.nextStep(hosts: ["b"], silentHosts: [], at: 500) == .timedOut(hosts: ["b"]))
     }
 
     @Test("a host that falls silent during the wait ends it, and is named")
     func silence() {
-        var wait = RetirementWait(stopTimeout: .seconds(10), limit: nil, at: 0)
-        #expect(wait.next(hosts: ["b"], silentHosts: ["c"], at: 0) == .wait)
-        #expect(wait.next(hosts: [], silentHosts: ["b", "c"], at: 1) == .done(silentHosts: ["b"]))
+        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: nil, at: 0)
+        #expect(wait.nextStep(hosts: ["b"], silentHosts: ["c"], at: 0) == .wait)
+        #expect(wait.nextStep(hosts: [], silentHosts: ["b", "c"], at: 1) == .done(silentHosts: ["b"]))
     }
 }

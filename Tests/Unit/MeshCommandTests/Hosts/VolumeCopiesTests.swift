@@ -74,7 +74,7 @@ struct VolumeCopiesTests {
         let equal = copies(
             [(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: nil), true)], home: "b")
         #expect(equal.all.map(\.host) == ["b", "a"])
-        #expect(equal.typedAge(of: equal.all[0]) == "any")
+        #expect(equal.acceptAgeArgument(of: equal.all[0]) == "any")
     }
 
     @Test(
@@ -86,7 +86,7 @@ struct VolumeCopiesTests {
             on: [DomainHosts.Host(hostStatus: hostStatus("a", usedAt: 1), isAlive: true)],
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
-        #expect(copies.typedAge(of: copy) == typed)
+        #expect(copies.acceptAgeArgument(of: copy) == typed)
         #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: typed)))
         #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: "1s")) == (seconds <= 1))
         #expect(throws: CommandError.self) {

@@ -10,12 +10,13 @@ import Testing
             0: "0 B", 999: "999 B", 1000: "1.0 kB", 9_940: "9.9 kB", 9_960: "10 kB", 999_499: "999 kB",
             999_500: "1.0 MB", 23_400_000: "23 MB", Int.max: "9223372 TB",
         ]
-        for (count, text) in bytes { #expect(Amount.bytes(count) == text) }
+        for (count, text) in bytes { #expect(HumanReadable.bytes(count) == text) }
         let durations = [0: "0s", 59: "59s", 60: "1m00s", 3_599: "59m59s", 3_600: "1h00m", 86_400: "1d"]
-        for (seconds, text) in durations { #expect(Amount.duration(seconds: seconds) == text) }
-        #expect(Amount.duration(milliseconds: 999) == "999ms")
+        for (seconds, text) in durations { #expect(HumanReadable.duration(seconds: seconds) == text) }
+        #expect(HumanReadable.duration(milliseconds: 999) == "999ms")
         #expect(
-            Amount.bytes(nil) + Amount.duration(seconds: nil) + Amount.duration(milliseconds: nil) == "---")
+            HumanReadable.bytes(nil) + HumanReadable.duration(seconds: nil)
+                + HumanReadable.duration(milliseconds: nil) == "---")
     }
 
     @Test(

@@ -37,10 +37,10 @@ import Workloads
             let mesh = FakeMesh()
             _ = try domain(mesh, rootHere: true)
             let paths = mesh.paths
-            async let first = OperatorKey.own(paths)?.certificate.signingKey
-            async let second = OperatorKey.own(paths)?.certificate.signingKey
+            async let first = OperatorKey.loadOrCreate(paths)?.certificate.signingKey
+            async let second = OperatorKey.loadOrCreate(paths)?.certificate.signingKey
             let keys = try await [first, second]
-            let stored = try OperatorKey.pair(mesh.paths).publicKey
+            let stored = try OperatorKey.loadOrCreateKeyPair(mesh.paths).publicKey
             #expect(keys == [stored, stored])
         }
     }

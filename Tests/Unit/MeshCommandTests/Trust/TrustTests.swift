@@ -72,11 +72,11 @@ import Testing
     func ownDomain() throws {
         let mesh = FakeMesh()
         try write(mesh)
-        #expect(TrustFiles.ownDomain(mesh.paths) == "example.org")
-        #expect(TrustFiles.ownDomain(FakeMesh().paths) == nil)
+        #expect(TrustFiles.trustDomainName(mesh.paths) == "example.org")
+        #expect(TrustFiles.trustDomainName(FakeMesh().paths) == nil)
         let file = try mesh.write("mesh: 1\nworkload: w\ncalls: [other.org/default/db]\n", to: "w.yaml")
         let failure = #expect(throws: ConfigurationFailure.self) {
-            try ConfigurationSource.compiled(file, TrustFiles.ownDomain(mesh.paths))
+            try ConfigurationSource.compiled(file, TrustFiles.trustDomainName(mesh.paths))
         }
         #expect(
             failure?.description.contains("\"other.org\", but the local trust domain is \"example.org\"")

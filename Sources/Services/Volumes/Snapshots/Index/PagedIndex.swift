@@ -64,7 +64,7 @@ final class PagedIndex {
         let path = path(of: hash)
         guard FileBytes.read(path, limit: bytes.count) != bytes else { return }
         do { try FileBytes.overwrite(path, with: bytes) } catch {
-            throw DiskSpace.failure(path, code: error.code)
+            throw DiskSpace.writeError(path, code: error.code)
         }
     }
 

@@ -43,9 +43,9 @@ struct PauseForecast {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(
-            "a snapshot would pause the service for \(Amount.duration(milliseconds: rest)), "
+            "a snapshot would pause the service for \(HumanReadable.duration(milliseconds: rest)), "
                 + "but the limit is \(milliseconds / 1_000 + 1)s: "
-                + "\(slowest.name) keeps changing, and takes \(Amount.duration(milliseconds: slowest.milliseconds)) to read",
+                + "\(slowest.name) keeps changing, and takes \(HumanReadable.duration(milliseconds: slowest.milliseconds)) to read",
             fix:
                 "set pause: \(min(Int(Limits.pauseSecondsMaximum), rest / 500 + 1))s, "
                 + "or keep the volume and mesh's state on the same XFS or Btrfs file system"

@@ -17,7 +17,7 @@ final class ScannedContent {
     /// Makes the second file a clone of the first one.
     private let makeClone: (Int32, Int32) -> Bool
     /// The clones of files taken during the pause. They are unlinked, so that a crash leaves none behind.
-    private var clones: [UInt64: (file: CopiedFile, size: Int)] = [:]
+    private var clones: [UInt64: (file: SnapshotFile, size: Int)] = [:]
 
     init(of index: PagedIndex, makeClone: @escaping (Int32, Int32) -> Bool) {
         self.index = index
@@ -51,7 +51,7 @@ final class ScannedContent {
         let path = SnapshotStore.file(id, in: index.directory)
         let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         defer { if copy >= 0 { close(copy) } }
-        guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.failure(path) }
+        guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.writeError(path) }
         let block = SnapshotIndex.blockBytes
         var offset = 0
         while offset < size {
@@ -69,12 +69,12 @@ final class ScannedContent {
                 guard memcmp(live + start, kept + start, length) != 0 else { continue }
                 if uncheckedBytes <= 0 {
                     uncheckedBytes = ScannedContent.chunkBytes
-                    try DiskSpace.need(uncheckedBytes, at: index.directory)
+                    try DiskSpace.requireSpace(uncheckedBytes, at: index.directory)
                 }
                 uncheckedBytes -= max(length, 4_096)
                 unhashed[id, default: []].insert((offset + start) / block)
                 guard pwrite(copy, live + start, length, offset + start) == length else {
-                    throw DiskSpace.failure(path)
+                    throw DiskSpace.writeError(path)
                 }
             }
             offset += wanted
@@ -109,10 +109,10 @@ final class ScannedContent {
     /// Clones `source` into `target` with the `FICLONE` ioctl.
     static func clone(_ source: Int32, to target: Int32) -> Bool { ioctl(target, 0x4004_9409, source) == 0 }
 
-    private func namelessFile() -> CopiedFile? {
+    private func namelessFile() -> SnapshotFile? {
         let path = index.directory + "/clone"
         defer { unlink(path) }
-        return try? CopiedFile(path, O_RDWR | O_CREAT | O_TRUNC)
+        return try? SnapshotFile(path, O_RDWR | O_CREAT | O_TRUNC)
     }
 
     /// The store's device if its file system supports cloning, or nil otherwise.

@@ -173,7 +173,9 @@ final class ScannedTree {
     /// Invalidates the stamps file until the next `save`. Must be called before the store is modified.
     func open() throws {
         guard isSaved else { return }
-        guard rename(stampsFile, voidFile) == 0 || errno == ENOENT else { throw DiskSpace.failure(voidFile) }
+        guard rename(stampsFile, voidFile) == 0 || errno == ENOENT else {
+            throw DiskSpace.writeError(voidFile)
+        }
         isSaved = false
     }
 
@@ -199,10 +201,10 @@ final class ScannedTree {
                 try FileBytes.overwrite(voidFile, with: bytes)
                 savedStamps = stamps.hashValue
             }
-        } catch { throw DiskSpace.failure(index.directory, code: error.code) }
+        } catch { throw DiskSpace.writeError(index.directory, code: error.code) }
         areStampsDue = false
         guard rename(voidFile, stampsFile) == 0 || errno == ENOENT else {
-            throw DiskSpace.failure(stampsFile)
+            throw DiskSpace.writeError(stampsFile)
         }
         isSaved = true
     }

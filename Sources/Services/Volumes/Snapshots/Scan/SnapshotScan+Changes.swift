@@ -29,7 +29,7 @@ extension SnapshotScan {
     func visitChanges() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
-            guard let changes = tree.watch?.take() else { return false }
+            guard let changes = tree.watch?.takeChanges() else { return false }
             for (id, names) in changes {
                 tree.suspects.insert(id)
                 dirty[id, default: []].formUnion(names.subtracting([[]]))
@@ -81,9 +81,10 @@ extension SnapshotScan {
         func checked(_ name: [UInt8], in above: Int32, pathBytes: Int) -> Opened? {
             var status = stat()
             // Check the file type before opening, so that a device is never opened.
-            guard fstatat(above, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0, identity(status) == id,
+            guard fstatat(above, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
+                identity(status) == id,
                 status.st_mode & S_IFMT == (tree.directories[id] == nil ? S_IFREG : S_IFDIR),
-                case let file = openat(above, name.terminated, SnapshotScan.readFlags), file >= 0
+                case let file = openat(above, name.nulTerminated, SnapshotScan.readFlags), file >= 0
             else { return nil }
             let opened = Opened(file, pathBytes: pathBytes)
             return fstat(file, &status) == 0 && identity(status) == id ? opened : nil

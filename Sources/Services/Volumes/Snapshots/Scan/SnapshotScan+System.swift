@@ -48,7 +48,7 @@ extension SnapshotScan {
             SnapshotIndex.Node.Attribute.isCopied
         )
         .compactMap { name in
-            let size = mesh_get_attribute(file, name.terminated, &buffer, buffer.count)
+            let size = mesh_get_attribute(file, name.nulTerminated, &buffer, buffer.count)
             return size < 0 ? nil : SnapshotIndex.Node.Attribute(name: name, value: Array(buffer[..<size]))
         }
     }

@@ -38,7 +38,7 @@ final class SnapshotScan {
         var keepsContent = true
         /// The number of nodes from which directories are watched. With fewer nodes, a full pass is fast enough.
         var watchedNodesMinimum = 20_000
-        var watchesMaximum = DirectoryWatch.allowance
+        var watchesMaximum = DirectoryWatch.watchBudget
         /// The maximum time between full passes, which find the changes that no event reports.
         var trustMilliseconds = 3_600_000
         /// The minimum age of a change time for it to prove that a file is unchanged, because a write still in progress has
@@ -112,7 +112,7 @@ final class SnapshotScan {
         }
         do {
             if try !prepare() || !visitChanges() { try visitAll() }
-        } catch let found as DirectoryWatch.Obstacle {
+        } catch let found as DirectoryWatch.WatchError {
             obstacle = found.reason
             tree.watch = nil
             try visitAll()
@@ -166,7 +166,7 @@ final class SnapshotScan {
         (trustedUntil, visitsAll, dirty) = (nil, true, [:])
         number += 1
         tree.areStampsDue = true
-        _ = tree.watch?.take()
+        _ = tree.watch?.takeChanges()
         try visitRoots()
         for (id, directory) in tree.directories where directory.pass != number {
             try tree.forget(directory: id)
@@ -221,7 +221,7 @@ final class SnapshotScan {
         }
         visits += 1
         var status = stat()
-        let text = path.terminated
+        let text = path.nulTerminated
         guard fstatat(above, text, &status, AT_SYMLINK_NOFOLLOW) == 0 else {
             return try missed(name, in: parent)
         }

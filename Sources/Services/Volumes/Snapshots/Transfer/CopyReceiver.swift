@@ -60,7 +60,7 @@ struct CopyReceiver {
         if bytes.count > 1, bytes[1] >> 5 == 4 {
             let whole = try SnapshotIndex(canonical: bytes)
             try begin(with: whole.volumes)
-            try DiskSpace.need(2 * bytes.count, at: store.directory)
+            try DiskSpace.requireSpace(2 * bytes.count, at: store.directory)
             new = try PagedIndex(whole, in: store.directory)
         } else if case .root(let root, let draft) = try HostMessage(canonical: bytes) {
             new = PagedIndex(try IndexRoot(canonical: root), in: store.directory)
@@ -93,7 +93,7 @@ struct CopyReceiver {
         }
         try store.make()
         let isClean = try !index(indexFile).root.volumes.isEmpty && FileStatus(unfinishedFile) == nil
-        try CopiedFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
+        try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
     /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
@@ -105,7 +105,7 @@ struct CopyReceiver {
         }
         guard let whole = try? SnapshotIndex(canonical: bytes) else { return empty }
         try store.make()
-        _ = try CopiedFile(unfinishedFile, O_WRONLY | O_CREAT)
+        _ = try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT)
         let paged = try PagedIndex(whole, in: store.directory)
         try sync(pages: paged, since: empty, files: [], and: [])
         try KeyFiles.replace(path, paged.root.encoded())
@@ -122,7 +122,7 @@ struct CopyReceiver {
         defer {
             // After an interruption, retain the new files for a resume, unless the disk has filled up.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
-                (try? DiskSpace.need(1, at: store.directory)) == nil
+                (try? DiskSpace.requireSpace(1, at: store.directory)) == nil
             {
                 try? sweep(keeping: [index(indexFile)])
             }
@@ -140,13 +140,13 @@ struct CopyReceiver {
                 // The old index is damaged, so the copy is unusable. Start over, treating its files as those of an interrupted
                 // initial copy.
                 unlink(indexFile)
-                try DiskSpace.syncOne(store.directory)
-                try CopiedFile(unfinishedFile, O_WRONLY).resize(1)
+                try DiskSpace.syncFile(store.directory)
+                try SnapshotFile(unfinishedFile, O_WRONLY).resize(1)
                 old = empty
                 wanted = try plan(new, since: old, isDraft: isDraft, link)
             }
         }
-        let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
+        let journal = try SnapshotFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         let asked = wanted.filter { !$0.blocks.isEmpty }
         if isPaged {
@@ -163,7 +163,7 @@ struct CopyReceiver {
         // Preallocate the blocks, so that the journal replay can't run out of space midway.
         for file in wanted where !file.isNew {
             let node = try new.node(file.id)?.node
-            let target = try? CopiedFile(SnapshotStore.file(file.id, in: store.directory), O_WRONLY)
+            let target = try? SnapshotFile(SnapshotStore.file(file.id, in: store.directory), O_WRONLY)
             for block in file.blocks {
                 try target?.reserve(node?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             }
@@ -204,7 +204,7 @@ struct CopyReceiver {
             // Count journaled blocks twice, because they may need space in both the journal and their file.
             bytes += size * (isNew ? 1 : 2)
         }
-        try DiskSpace.need(bytes + 1, at: store.directory)
+        try DiskSpace.requireSpace(bytes + 1, at: store.directory)
         try owners.require(for: new, in: store.directory)
         return wanted
     }
@@ -219,7 +219,7 @@ struct CopyReceiver {
             for hash in asked {
                 let page = try link.receive(atMost: HostMessage.bytesMaximum)
                 guard PagedIndex.hash(page) == hash else { throw CopyReceiver.mismatch("page of the index") }
-                try DiskSpace.need(page.count, at: store.directory)
+                try DiskSpace.requireSpace(page.count, at: store.directory)
                 try index.store(page, as: hash)
             }
         }
@@ -233,12 +233,12 @@ struct CopyReceiver {
     ///
     /// - Parameter end: the current length of the journal.
     private func take(
-        _ wanted: WantedFile, of index: PagedIndex, isDraft: Bool, _ journal: CopiedFile, _ end: inout Int,
+        _ wanted: WantedFile, of index: PagedIndex, isDraft: Bool, _ journal: SnapshotFile, _ end: inout Int,
         _ link: some SnapshotLink
     ) throws {
         guard let node = try index.node(wanted.id)?.node else { throw HostMessage.unexpected }
         let path = SnapshotStore.file(wanted.id, in: store.directory)
-        let file = wanted.isNew ? try CopiedFile(path, O_WRONLY) : journal
+        let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
             // Skip the hash check for a draft, whose files change while they are sent. `resume` hashes them in the next transfer.
@@ -257,7 +257,7 @@ struct CopyReceiver {
         let path = SnapshotStore.file(id, in: store.directory)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
-        let file = try CopiedFile(path, O_RDWR | O_CREAT)
+        let file = try SnapshotFile(path, O_RDWR | O_CREAT)
         try file.resize(node.size)
         node.content = try (0..<node.blocks).flatMap { block in
             try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes).withUnsafeBytes(
@@ -276,7 +276,7 @@ struct CopyReceiver {
             throw CommandError("\(nextFile) is damaged", fix: "remove its directory")
         }
         let old = try index(indexFile)
-        let journal = try CopiedFile(journalFile, O_RDONLY)
+        let journal = try SnapshotFile(journalFile, O_RDONLY)
         var offset = 0
         var changed: [UInt64] = []
         var gone: [UInt64] = []
@@ -289,7 +289,7 @@ struct CopyReceiver {
             let blocks = former == nil ? [] : node.changedBlocks(since: former)
             let path = SnapshotStore.file(id, in: store.directory)
             guard !blocks.isEmpty || (former?.size ?? FileStatus(path)?.size) != node.size else { return }
-            let file = try CopiedFile(path, O_WRONLY)
+            let file = try SnapshotFile(path, O_WRONLY)
             try file.resize(node.size)
             for block in blocks {
                 let length = node.length(of: block)
@@ -300,7 +300,7 @@ struct CopyReceiver {
         }
         try sync(pages: empty, since: empty, files: changed, and: [])
         let replaced = try old.references(notIn: new)
-        guard Durable.rename(nextFile, to: indexFile) else { throw DiskSpace.failure(indexFile) }
+        guard Durable.rename(nextFile, to: indexFile) else { throw DiskSpace.writeError(indexFile) }
         unlink(journalFile)
         for id in gone { unlink(SnapshotStore.file(id, in: store.directory)) }
         for reference in replaced.groups + replaced.pages { unlink(old.path(of: reference.value)) }
@@ -311,11 +311,11 @@ struct CopyReceiver {
     {
         let added = try new.references(notIn: old)
         let pages = (added.groups + added.pages).map { new.path(of: $0.value) }
-        guard files.count + pages.count <= 256 else { return try DiskSpace.sync(store.directory) }
+        guard files.count + pages.count <= 256 else { return try DiskSpace.syncFileSystem(store.directory) }
         let directories = pages.isEmpty ? [] : [store.directory + "/pages", store.directory + "/files"]
         for path in files.map({ SnapshotStore.file($0, in: store.directory) }) + pages + others + directories
         {
-            try DiskSpace.syncOne(path)
+            try DiskSpace.syncFile(path)
         }
     }
 

@@ -7,11 +7,11 @@ protocol SnapshotLink {
     func send(_ message: [UInt8]) throws
     func receive(atMost limit: Int) throws -> [UInt8]
     /// Waits for the other side's response, and throws if that response is an error.
-    func answer(within seconds: Int) throws -> HostMessage
+    func receiveResponse(within seconds: Int) throws -> HostMessage
 }
 
 extension SnapshotLink {
-    func answer() throws -> HostMessage { try answer(within: HostLink.workSeconds) }
+    func answer() throws -> HostMessage { try receiveResponse(within: HostLink.workSeconds) }
 }
 
 extension HostLink: SnapshotLink {

@@ -89,7 +89,7 @@ struct SnapshotSender {
             }
             return
         }
-        let file = try CopiedFile(SnapshotStore.file(numbers[0], in: index.directory), O_RDONLY)
+        let file = try SnapshotFile(SnapshotStore.file(numbers[0], in: index.directory), O_RDONLY)
         for block in blocks {
             try body(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
         }

@@ -26,8 +26,8 @@ package struct TransferProgress {
         sent = min(sent + bytes, expected ?? .max)
         guard now >= dueAt else { return nil }
         dueAt = now + min(60_000, max(2_000, (now - begin) / 5))
-        let whole = expected.map { " of \(Amount.bytes($0))" } ?? ""
-        return "mesh: \(Amount.bytes(sent))\(whole) \(action)\n"
+        let whole = expected.map { " of \(HumanReadable.bytes($0))" } ?? ""
+        return "mesh: \(HumanReadable.bytes(sent))\(whole) \(action)\n"
     }
 
     /// Runs `work` on the home host, and forwards its notices over `link` to the remote caller if `isWanted`.
@@ -46,11 +46,11 @@ extension HostLink {
     package func renew(_ volume: String, to host: String, isLast: Bool, workloads: [String] = []) throws
         -> HostMessage
     {
-        var answer = try ask(
+        var answer = try request(
             .renew(volume: volume, to: host, isLast: isLast, wantsNotices: true, workloads: workloads))
         while case .notice(let text) = answer {
-            for line in text.split(separator: "\n") { Notices.send(Table.visible(String(line)) + "\n") }
-            answer = try self.answer()
+            for line in text.split(separator: "\n") { Notices.send(Table.sanitized(String(line)) + "\n") }
+            answer = try self.receiveResponse()
         }
         return answer
     }

@@ -6,7 +6,7 @@ import HostSupport
 import SystemIO
 import Workloads
 
-package struct OrdersSocket {
+package struct LauncherCommandSocket {
     let descriptor: Int32
     /// The workload's name, for display.
     package let workload: String
@@ -18,17 +18,17 @@ package struct OrdersSocket {
         var found: [(instance: Instance, socket: Int32)] = []
         for directory in Instance.directories(in: paths) {
             let instance = Instance(directory: directory, status: .failure(.gone), paths: paths)
-            guard instance.isCalled(name) else { continue }
+            guard instance.matchesName(name) else { continue }
             let path = directory + "/" + MeshPaths.ordersSocketName
             if let socket = Socket.connected(to: path, .packets, isBlocking: true) {
                 found.append((instance, socket))
             }
         }
         func rank(_ instance: Instance) -> (UInt32, UInt64) {
-            (instance.number ?? .max, Instance.launch(in: instance.directory)?.begun ?? .max)
+            (instance.number ?? .max, Instance.launcherRecord(in: instance.directory)?.begun ?? .max)
         }
         guard let first = found.min(by: { rank($0.instance) < rank($1.instance) }) else {
-            throw OrdersSocket.missing(name, in: paths)
+            throw LauncherCommandSocket.notFoundError(name, in: paths)
         }
         for other in found where other.socket != first.socket { close(other.socket) }
         let workloads = Set(found.map(\.instance.workload)).sorted()
@@ -44,7 +44,7 @@ package struct OrdersSocket {
         owner = FileStatus(first.instance.directory)?.owner ?? geteuid()
     }
 
-    private static func missing(_ name: String, in paths: MeshPaths) -> CommandError {
+    private static func notFoundError(_ name: String, in paths: MeshPaths) -> CommandError {
         do throws(CommandError) {
             let running = try Instance.named(name, in: paths)
             return CommandError(

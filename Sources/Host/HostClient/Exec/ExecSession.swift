@@ -13,7 +13,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package struct OrderedRun {
+package struct ExecSession {
     package enum End: Equatable {
         /// The program exited with this wait(2) status.
         case program(waitStatus: Int32)
@@ -21,22 +21,23 @@ package struct OrderedRun {
         case workload
     }
 
-    private let socket: OrdersSocket
+    private let socket: LauncherCommandSocket
     private let terminal: CallersTerminal?
     private let signals: Int32
     private var input: StreamRelay?
     private var outputs: [StreamRelay] = []
 
     package init(
-        _ order: ProgramExecRequest, isInteractive: Bool, offer: InputOffer? = nil, at socket: OrdersSocket
+        _ order: ProgramExecRequest, isInteractive: Bool, offer: InputOffer? = nil,
+        at socket: LauncherCommandSocket
     )
         throws(CommandError)
     {
         self.socket = socket
         // Block the signals before changing the terminal's mode, so that no signal leaves it changed.
-        signals = TakenSignals.descriptor(
+        signals = InterceptedSignals.descriptor(
             order.hasTerminal
-                ? TakenSignals.ending + [SIGWINCH] : TakenSignals.ending + [SIGUSR1, SIGUSR2])
+                ? InterceptedSignals.ending + [SIGWINCH] : InterceptedSignals.ending + [SIGUSR1, SIGUSR2])
         var streams = try ProgramStreams(owner: socket.owner)
         if order.hasTerminal {
             let pseudo = try PseudoTerminal(owner: socket.owner)
@@ -62,19 +63,19 @@ package struct OrderedRun {
     // MARK: Forwarding streams and signals
 
     package mutating func run() throws(CommandError) -> End {
-        terminal?.begin()
-        defer { terminal?.end() }
+        terminal?.enterRawMode()
+        defer { terminal?.restoreMode() }
         while true {
             var polled = [signals, socket.descriptor].map(Poll.Source.input)
-            polled += outputs.map(\.reading)
-            if let input { polled += [input.reading, input.writing] }
+            polled += outputs.map(\.readPollSource)
+            if let input { polled += [input.readPollSource, input.writePollSource] }
             Poll.wait(for: &polled)
-            if polled[0].isReady { passSignals() }
-            for index in outputs.indices where polled[2 + index].isReady { outputs[index].pass() }
-            if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.pass() }
-            if polled[1].isReady, let end = try takeReport() {
+            if polled[0].isReady { forwardSignals() }
+            for index in outputs.indices where polled[2 + index].isReady { outputs[index].transferBytes() }
+            if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.transferBytes() }
+            if polled[1].isReady, let end = try receiveExitReport() {
                 for index in outputs.indices { outputs[index].drain() }
-                input?.reviewOffer()
+                input?.acceptOfferIfRead()
                 try checkOutputs()
                 return end
             }
@@ -91,11 +92,11 @@ package struct OrderedRun {
             "cannot write the program's output: \(errorText(code))", fix: "check where it is redirected to")
     }
 
-    private func passSignals() {
+    private func forwardSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(signals, &signal) == 0 {
             if signal.number == SIGWINCH {
-                terminal?.passSize()
+                terminal?.forwardWindowSize()
                 continue
             }
             // Signals from the keyboard go to the program's whole process group.
@@ -104,7 +105,7 @@ package struct OrderedRun {
         }
     }
 
-    private func takeReport() throws(CommandError) -> End? {
+    private func receiveExitReport() throws(CommandError) -> End? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(socket.descriptor, &buffer, buffer.count, 0)
         if count < 0, errno == EINTR { return nil }
@@ -124,7 +125,7 @@ package struct OrderedRun {
     // MARK: Exiting
 
     /// Terminates this process with the program's exit code or signal.
-    package static func end(_ end: End) -> Never {
+    package static func exitLikeProgram(_ end: End) -> Never {
         switch end {
         case .workload:
             Notices.send("mesh: the program was terminated because the workload exited\n")
@@ -149,7 +150,7 @@ package struct OrderedRun {
 }
 
 /// Redirects signals to a signalfd, except those that are ignored, for example under nohup(1).
-package enum TakenSignals {
+package enum InterceptedSignals {
     package static let ending = [SIGINT, SIGQUIT, SIGTERM, SIGHUP]
 
     package static func descriptor(_ signals: [Int32]) -> Int32 {

@@ -7,7 +7,7 @@ import HostSupport
 import Primitives
 import SystemIO
 
-package struct OfferingSSH {
+package struct InputOfferSSHSession {
     private let offer: InputOffer
     private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
     /// Buffered error output that may be the start of a marker.
@@ -39,13 +39,15 @@ package struct OfferingSSH {
         let ending: Int32 = mesh_pidfd_open(child)
         var hasEnded: Bool = false
         while !hasEnded {
-            var polled: [Poll.Source] = [.input(ending), relay.reading, relay.writing, .input(errors.0)]
+            var polled: [Poll.Source] = [
+                .input(ending), relay.readPollSource, relay.writePollSource, .input(errors.0),
+            ]
             Poll.wait(for: &polled)
             hasEnded = polled[0].isReady
-            if !hasEnded, polled[1].isReady || polled[2].isReady { relay.pass() }
+            if !hasEnded, polled[1].isReady || polled[2].isReady { relay.transferBytes() }
             var buffer = [UInt8](repeating: 0, count: 65_536)
             while case let count = read(errors.0, &buffer, buffer.count), count > 0 {
-                if passErrors(buffer[..<count]) { relay.acceptOffer() }
+                if forwardErrorOutput(buffer[..<count]) { relay.acceptOffer() }
                 if !hasEnded { break }
             }
         }
@@ -56,7 +58,7 @@ package struct OfferingSSH {
     /// Forwards ssh's error output with the markers removed.
     ///
     /// - Returns: whether a marker reported that the program has read its input.
-    private mutating func passErrors(_ bytes: ArraySlice<UInt8>) -> Bool {
+    private mutating func forwardErrorOutput(_ bytes: ArraySlice<UInt8>) -> Bool {
         let marker: [UInt8] = InputOffer.marker(token)
         var (output, hasRead): ([UInt8], Bool) = ([], false)
         for byte in bytes {

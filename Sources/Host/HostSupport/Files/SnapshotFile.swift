@@ -2,13 +2,13 @@ import CLinuxShims
 import Glibc
 
 /// An open file of a snapshot. The descriptor is closed when the last reference is released.
-package final class CopiedFile {
+package final class SnapshotFile {
     private let path: String
     package let descriptor: Int32
 
     package init(_ path: String, _ flags: Int32) throws {
         (self.path, descriptor) = (path, open(path, flags | O_CLOEXEC, 0o600))
-        guard descriptor >= 0 else { throw DiskSpace.failure(path) }
+        guard descriptor >= 0 else { throw DiskSpace.writeError(path) }
     }
 
     private init(descriptor: Int32, path: String) {
@@ -19,17 +19,17 @@ package final class CopiedFile {
     deinit { if descriptor >= 0 { close(descriptor) } }
 
     /// Opens a regular file or a subdirectory of this directory for reading. Symlinks aren't followed, and devices aren't opened.
-    package func child(_ name: [UInt8]) -> CopiedFile? {
+    package func child(_ name: [UInt8]) -> SnapshotFile? {
         var status = stat()
-        guard fstatat(descriptor, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
+        guard fstatat(descriptor, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
             [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT)
         else { return nil }
         let file = openat(
-            descriptor, name.terminated, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
-        return file < 0 ? nil : CopiedFile(descriptor: file, path: path)
+            descriptor, name.nulTerminated, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
+        return file < 0 ? nil : SnapshotFile(descriptor: file, path: path)
     }
 
-    package func child(_ name: String) -> CopiedFile? { child(Array(name.utf8)) }
+    package func child(_ name: String) -> SnapshotFile? { child(Array(name.utf8)) }
 
     /// Returns the file's first `count` bytes, or all of a shorter file.
     package func head(_ count: Int) -> [UInt8] {
@@ -37,19 +37,19 @@ package final class CopiedFile {
     }
 
     package func resize(_ size: Int) throws {
-        guard ftruncate(descriptor, size) == 0 else { throw DiskSpace.failure(path) }
+        guard ftruncate(descriptor, size) == 0 else { throw DiskSpace.writeError(path) }
     }
 
     /// Allocates disk space for a later write, and changes neither content nor size.
     package func reserve(_ count: Int, at offset: Int) throws {
-        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskSpace.failure(path) }
+        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskSpace.writeError(path) }
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws {
         // Preset errno, because a short write doesn't set it.
         errno = ENOSPC
         guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
-            throw DiskSpace.failure(path)
+            throw DiskSpace.writeError(path)
         }
     }
 

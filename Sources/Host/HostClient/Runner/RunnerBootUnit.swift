@@ -6,7 +6,7 @@ import HostSupport
 import SystemIO
 import Workloads
 
-package struct StartAtBoot {
+package struct RunnerBootUnit {
     private let unit = ServiceUnit("mesh-runner.service")
 
     package init() {}
@@ -14,7 +14,7 @@ package struct StartAtBoot {
     /// The steps needed for workloads to return after a reboot; nil if there are none.
     package var advice: String? {
         // A runner with custom directories is treated as an experiment.
-        guard !hasOwnDirectories else { return nil }
+        guard !hasCustomDirectories else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return
                 "to start workloads after a reboot, add this to the host's boot scripts: mesh-runner --detach"
@@ -26,7 +26,7 @@ package struct StartAtBoot {
         if unit.isRoot {
             return isEnabled ? nil : "to start workloads after a reboot: systemctl enable mesh-runner"
         }
-        if isEnabled, unit.lingers { return nil }
+        if isEnabled, unit.isLingerEnabled { return nil }
         return
             "to start workloads after a reboot: loginctl enable-linger && systemctl --user enable mesh-runner"
     }
@@ -35,21 +35,21 @@ package struct StartAtBoot {
     ///
     /// - Returns: instructions for the remaining manual step, or nil if there is none.
     package func enable() -> String? {
-        guard !hasOwnDirectories, unit.isInstalled, access("/run/systemd/system", F_OK) == 0, !isEnabled
+        guard !hasCustomDirectories, unit.isInstalled, access("/run/systemd/system", F_OK) == 0, !isEnabled
         else {
             return advice
         }
-        return unit.control(["--quiet", "add-wants", "default.target", unit.name])
-            && (unit.isRoot || unit.lingers) ? nil : advice
+        return unit.runSystemctl(["--quiet", "add-wants", "default.target", unit.name])
+            && (unit.isRoot || unit.isLingerEnabled) ? nil : advice
     }
 
     /// Starts the unit, but only if it will also start the runner after the next reboot. Returns whether it was started.
     func startUnit() -> Bool {
-        !hasOwnDirectories && unit.isInstalled && isEnabled && (unit.isRoot || unit.lingers)
-            && unit.control(["start", unit.name])
+        !hasCustomDirectories && unit.isInstalled && isEnabled && (unit.isRoot || unit.isLingerEnabled)
+            && unit.runSystemctl(["start", unit.name])
     }
 
-    private var hasOwnDirectories: Bool { MeshPaths.areChanged(by: MeshPaths.ownVariables) }
+    private var hasCustomDirectories: Bool { MeshPaths.areOverridden(by: MeshPaths.ownVariables) }
 
     /// Whether the unit is enabled, judging by its links in any `.target.wants` directory. `add-wants` follows the alias
     /// default.target, for example to graphical.target.

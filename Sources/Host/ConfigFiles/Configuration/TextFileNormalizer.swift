@@ -12,7 +12,7 @@
 import HostSupport
 import Primitives
 
-package enum SavedText {
+package enum TextFileNormalizer {
     /// Returns the text converted to UTF-8, without its byte-order mark.
     package static func utf8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> [UInt8] {
         if bytes.starts(with: mark) { return Array(bytes.dropFirst(mark.count)) }
@@ -107,7 +107,7 @@ package enum SavedText {
         var plain = String.UnicodeScalarView()
         var isChanged = false
         for (index, scalar) in scalars.enumerated() {
-            guard isForeignSpace(scalar), isBetweenParts(index, scalars) else {
+            guard isNonASCIISpace(scalar), isNextToSyntax(index, scalars) else {
                 plain.append(scalar)
                 continue
             }
@@ -118,7 +118,7 @@ package enum SavedText {
     }
 
     /// Returns whether the character is a non-ASCII or zero-width space, which YAML treats as an ordinary character.
-    static func isForeignSpace(_ scalar: Unicode.Scalar) -> Bool {
+    static func isNonASCIISpace(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.value {
         case 0xA0, 0x2000...0x200A, 0x202F, 0x205F, 0x3000: true
         default: isInvisible(scalar)
@@ -126,8 +126,8 @@ package enum SavedText {
     }
 
     /// Describes a character that a web page or a word processor has put in place of a plain one.
-    static func oddity(in text: String) -> String? {
-        if text.unicodeScalars.contains(where: isForeignSpace) { return "a non-ASCII space" }
+    static func unusualCharacter(in text: String) -> String? {
+        if text.unicodeScalars.contains(where: isNonASCIISpace) { return "a non-ASCII space" }
         let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"
         if let first = text.first, quotes.contains(first) { return "a typographic quote" }
         return nil
@@ -136,10 +136,10 @@ package enum SavedText {
     /// Returns `text` without leading and trailing non-ASCII spaces.
     package static func trimmed(_ text: String) -> String {
         guard let first = text.unicodeScalars.first, let last = text.unicodeScalars.last,
-            isForeignSpace(first) || isForeignSpace(last)
+            isNonASCIISpace(first) || isNonASCIISpace(last)
         else { return text }
-        let start = text.unicodeScalars.drop(while: isForeignSpace)
-        let end = start.lastIndex { !isForeignSpace($0) }
+        let start = text.unicodeScalars.drop(while: isNonASCIISpace)
+        let end = start.lastIndex { !isNonASCIISpace($0) }
         return end.map { String(start[...$0]) } ?? ""
     }
 
@@ -148,8 +148,8 @@ package enum SavedText {
         [0x200B, 0x2060, 0xFEFF].contains(scalar.value)
     }
 
-    private static func isBetweenParts(_ index: Int, _ scalars: [Unicode.Scalar]) -> Bool {
-        let isSpace = { (scalar: Unicode.Scalar) in scalar == " " || scalar == "\t" || isForeignSpace(scalar)
+    private static func isNextToSyntax(_ index: Int, _ scalars: [Unicode.Scalar]) -> Bool {
+        let isSpace = { (scalar: Unicode.Scalar) in scalar == " " || scalar == "\t" || isNonASCIISpace(scalar)
         }
         let before = scalars[..<index].last { !isSpace($0) }
         let after = scalars[(index + 1)...].first { !isSpace($0) }

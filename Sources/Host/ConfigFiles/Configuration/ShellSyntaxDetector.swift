@@ -3,7 +3,7 @@ import HostSupport
 import Orders
 
 /// Detects syntax that a shell would expand, but that mesh passes on literally.
-enum ShellText {
+enum ShellSyntaxDetector {
     /// Programs that interpret `$` and `~` themselves.
     private static let interpreters: Set<String> = [
         "sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "busybox", "awk", "gawk", "mawk", "perl", "php",
@@ -28,7 +28,7 @@ enum ShellText {
     }
 
     /// Returns warnings about shell syntax and unusual characters in a command's words.
-    static func notes(command: [(word: String, line: Int)]) -> [ConfigurationProblem] {
+    static func warnings(command: [(word: String, line: Int)]) -> [ConfigurationProblem] {
         guard let first = command.first else { return [] }
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
         var notes: [ConfigurationProblem] = []
@@ -41,12 +41,12 @@ enum ShellText {
                     fix: "write [\(words)], unless that is the program's name"))
         }
         for (word, line) in command {
-            if let what = unread(word, by: program) {
+            if let what = unexpandedShellSyntax(word, by: program) {
                 notes.append(
                     ConfigurationProblem(
                         line: line, "command contains \(what), which is passed to the program literally",
                         fix: "use a literal value, or run a shell: [sh, -c, \"exec …\"]"))
-            } else if let what = SavedText.oddity(in: word) {
+            } else if let what = TextFileNormalizer.unusualCharacter(in: word) {
                 notes.append(
                     ConfigurationProblem(
                         line: line, "command contains \(what) in \"\(word.prefix(80))\"",
@@ -57,7 +57,7 @@ enum ShellText {
     }
 
     /// Returns the part of a word that only a shell would interpret, if any.
-    private static func unread(_ word: String, by program: String) -> String? {
+    private static func unexpandedShellSyntax(_ word: String, by program: String) -> String? {
         if interpreters.contains(program) { return nil }
         if ["|", "||", "&&", ";", "&", ">", ">>", "<", "2>&1", "2>"].contains(word) { return word }
         if program.contains("="), word.hasSuffix(program) { return "the assignment \(word)" }

@@ -7,7 +7,7 @@ import Orders
 import Placement
 import Workloads
 
-package struct HeldVolume {
+package struct BlockedVolume {
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
     package let hold: LineageRecord.StartBlocker
@@ -24,12 +24,13 @@ package struct HeldVolume {
     /// Finds the first of `volumes` that is blocked on their home host. Fails if none is.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
         guard !volumes.isEmpty else { return nil }
-        let own: String = try hosts.placed().host
+        let own: String = try hosts.placedWorkloads().host
         let isHere: Bool = home.isEmpty || home == own
         let published: [String: LineageRecord]? =
             isHere
             ? nil
-            : try hosts.all().first { $0.hostStatus.host == home && $0.isAlive }?.hostStatus.details.lineages
+            : try hosts.allHosts().first { $0.hostStatus.host == home && $0.isAlive }?.hostStatus.details
+                .lineages
         let local = LineageRecords(paths: hosts.runner.paths)
         let records = volumes.lazy.map { ($0, isHere ? local.record(of: $0) : published?[$0]) }
         guard let (volume, record) = records.first(where: { $0.1?.hold != nil }), let record,
@@ -53,7 +54,7 @@ package struct HeldVolume {
     }
 
     /// Whether no host has another version of the volume that this directory could be compared with.
-    package var isOnlyInstance: Bool {
+    package var isOnlyVersion: Bool {
         hold.host.isEmpty && hold.reason != .unreadable && copy == nil && !copies.isRestored(besides: home)
             && !hasLaterHome
     }

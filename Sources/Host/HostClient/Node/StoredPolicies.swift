@@ -8,7 +8,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-package enum HeldPolicy {
+package enum StoredPolicies {
     /// Returns the current policy after verifying its signature, or nil if the domain has none yet.
     package static func read(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
         try all(paths).validPolicies.first

@@ -3,7 +3,7 @@
 import Primitives
 import SystemIO
 
-package enum Amount {
+package enum HumanReadable {
     /// Formats a byte count in powers of 1,000, such as `0 B`, `1.4 kB` or `23 MB`.
     package static func bytes(_ count: Int?) -> String {
         guard let count else { return "-" }
@@ -41,7 +41,7 @@ package enum Amount {
     }
 }
 
-extension Amount {
+extension HumanReadable {
     /// Formats microseconds as milliseconds with two decimals, such as `0.21` or `12.40`.
     package static func milliseconds(microseconds: Int) -> String {
         let hundredths = (max(0, microseconds) + 5) / 10
@@ -50,9 +50,9 @@ extension Amount {
     }
 }
 
-extension Amount {
+extension HumanReadable {
     /// Formats the remaining time, such as `4m12s`. Returns nil if `time` is nil.
     package static func duration(until time: WallTime?) -> String? {
-        time.map { Amount.duration(seconds: max(0, Int($0.seconds) - WallTime.currentSeconds())) }
+        time.map { HumanReadable.duration(seconds: max(0, Int($0.seconds) - WallTime.currentSeconds())) }
     }
 }

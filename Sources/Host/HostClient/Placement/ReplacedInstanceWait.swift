@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 /// Decides how long a command waits for a workload's replaced instances to exit. The current time is passed in.
-struct RetirementWait {
+struct ReplacedInstanceWait {
     enum Step: Equatable {
         /// No live host has a replaced instance. `silentHosts` stopped responding before they reported their instance's exit.
         case done(silentHosts: [String])
@@ -31,7 +31,8 @@ struct RetirementWait {
     init(stopTimeout: MonotonicTime.Duration, limit: Int?, at now: Int) {
         begin = now
         deadline = min(
-            now + Int(clamping: stopTimeout.milliseconds) + RetirementWait.marginMilliseconds, limit ?? .max)
+            now + Int(clamping: stopTimeout.milliseconds) + ReplacedInstanceWait.marginMilliseconds,
+            limit ?? .max)
     }
 
     /// Returns the next step of the wait.
@@ -39,7 +40,7 @@ struct RetirementWait {
     /// - Parameters:
     ///   - hosts: the live hosts that still have a replaced instance.
     ///   - silentHosts: the hosts that aren't responding.
-    mutating func next(hosts: [String], silentHosts: [String], at now: Int) -> Step {
+    mutating func nextStep(hosts: [String], silentHosts: [String], at now: Int) -> Step {
         guard !hosts.isEmpty else { return .done(silentHosts: silentHosts.filter(awaitedHosts.contains)) }
         awaitedHosts.formUnion(hosts)
         guard now < deadline else { return .timedOut(hosts: hosts) }
@@ -54,19 +55,21 @@ extension DomainHosts {
     ///
     /// - Parameter running: the instances that the order requires.
     func outcome(
-        of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer, _ wait: inout RetirementWait?,
+        of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer,
+        _ wait: inout ReplacedInstanceWait?,
         deadline: Int?
     ) throws(CommandError) -> Outcome? {
         let hosts: [String] = view.retiringInstances(of: name).hosts
         guard wait != nil || !hosts.isEmpty else { return .runs(running) }
         let now: Int = MonotonicTime.millisecondsExcludingSuspend()
         if wait == nil {
-            wait = RetirementWait(stopTimeout: try longestStopTimeout(of: name), limit: deadline, at: now)
+            wait = ReplacedInstanceWait(
+                stopTimeout: try longestStopTimeout(of: name), limit: deadline, at: now)
         }
         func location(_ hosts: [String]) -> String {
-            scope == .host ? "" : " on " + Table.visible(hosts.joined(separator: ", "))
+            scope == .host ? "" : " on " + Table.sanitized(hosts.joined(separator: ", "))
         }
-        switch wait?.next(hosts: hosts, silentHosts: try silentHosts(running: name), at: now) {
+        switch wait?.nextStep(hosts: hosts, silentHosts: try silentHosts(running: name), at: now) {
         case .done(let silentHosts)?:
             for host in silentHosts {
                 Notices.send(

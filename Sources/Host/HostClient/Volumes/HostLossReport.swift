@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package struct ForecastReport {
+package struct HostLossReport {
     package struct Row {
         package let lost: String
         package let line: LossForecast.Line
@@ -39,7 +39,7 @@ package struct ForecastReport {
     /// - Parameter uncopied: returns descriptions of those mounts of a spec whose content would stay on a lost host.
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
-        if let domain = DomainHosts.ofVolumes(paths) {
+        if let domain = DomainHosts.connectIfSynced(paths) {
             let view: VolumeView = try domain.volumeView()
             let groups: [VolumeGroup] = try domain.groups { _ in true }
             for host in view.hosts where host.isAlive {
@@ -54,7 +54,7 @@ package struct ForecastReport {
         let groups: [VolumeGroup] = try own.groups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
         // Build a status with the volume records, because the status of the local scope has none.
-        let list: PlacedWorkloadList = try own.placed()
+        let list: PlacedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
         let view = VolumeView(
@@ -98,7 +98,7 @@ package struct ForecastReport {
     }
 }
 
-extension ForecastReport.Row {
+extension HostLossReport.Row {
     fileprivate mutating func note(uncopied mounts: [String]) {
         guard successor != nil, state == .ok else { return }
         state = .note
@@ -109,7 +109,7 @@ extension ForecastReport.Row {
     fileprivate mutating func describe(_ view: VolumeView) {
         let command = "mesh hosts drain \(lost) --off"
         func missing(_ age: Int?) -> String {
-            age.map { "the last \(Amount.duration(seconds: $0)) of writes are missing" }
+            age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
                 ?? "no data is missing"
         }
         state = .note
@@ -131,7 +131,7 @@ extension ForecastReport.Row {
             text = "waits for \(command), then runs on \(host), and \(missing(seconds))"
         case .waitsForConsent(let host, let seconds, let lacking):
             (kind, successor, age) = ("older-data", host, seconds)
-            text = "\(host) has only older data, from \(Amount.duration(seconds: seconds)) ago"
+            text = "\(host) has only older data, from \(HumanReadable.duration(seconds: seconds)) ago"
             fix = "add copies: 2, or bring the unreachable hosts back"
             guard !lacking.isEmpty else { break }
             text += ", without \(lacking.joined(separator: ", "))"
