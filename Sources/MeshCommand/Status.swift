@@ -56,7 +56,7 @@ struct Status: Command {
             try workload.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
-        let host = HostFigures(paths)
+        let host = HostMetrics(paths)
         if options.json {
             let list = StatusReport.json(instances, host)
             return CommandOutput(text: Self.json(list, guests), exitCode: exitCode)
@@ -79,7 +79,7 @@ struct Status: Command {
         guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainView(hosts.value, paths, about: workload)
-        let reports = try view.gatherOthers(HostQuery(kind: .status, name: workload)).filter {
+        let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: workload)).filter {
             !$0.report["instances"].list.isEmpty
         }
         guard !reports.isEmpty else {
@@ -90,7 +90,7 @@ struct Status: Command {
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let texts = reports.map { Table.sanitizedLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
-        return view.completing(
+        return view.addingHostWarnings(
             CommandOutput(
                 text: options.json ? Self.json(list, guests) : texts.joined(separator: "\n"),
                 exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))

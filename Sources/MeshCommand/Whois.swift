@@ -121,7 +121,7 @@ struct Whois: Command {
         Flow.live(of: instances).filter { $0.flow.id.hasPrefix(subject.lowercased()) }.map { instance, flow in
             (
                 Table.sanitized(
-                    "flow \(flow.id.prefix(16)) is \(flow.end("src")) -> \(flow.end("dst")), \(flow.verdict), "
+                    "flow \(flow.id.prefix(16)) is \(flow.endDescription("src")) -> \(flow.endDescription("dst")), \(flow.verdict), "
                         + "\(flow.json["direction"].text ?? "?") of \(instance.workload) (\(instance.label))"),
                 flow.json.adding(["workload": .text(instance.workload), "instance": .text(instance.id)])
             )
@@ -137,7 +137,7 @@ struct Whois: Command {
                 let flow = JSON(parsing: Array(line)).map(Flow.init)
             else { return }
             let told =
-                "flow \(flow.id.prefix(16)) was \(flow.end("src")) -> \(flow.end("dst")), "
+                "flow \(flow.id.prefix(16)) was \(flow.endDescription("src")) -> \(flow.endDescription("dst")), "
                 + "\(flow.verdict), \(flow.event) at \(flow.json["time"].text ?? "-"), recorded by "
                 + "\(file.workload)"
             last[file.instance + flow.id] = (

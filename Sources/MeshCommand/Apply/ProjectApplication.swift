@@ -119,7 +119,7 @@ final class ProjectApplication: ProjectSource {
         try executor.run(try intent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
         // Delete images older than the previous version, which are no longer needed.
-        if request.pulls || request.builds { try? ImageStore(paths: paths).clean() }
+        if request.pulls || request.builds { try? ImageStore(paths: paths).removeUnusedData() }
         return try answer(executor.outcomes, of: executor.plan)
     }
 
@@ -250,7 +250,7 @@ final class ProjectApplication: ProjectSource {
             + (applied.compose?.leftovers(in: paths, includesProfiles: !request.has(.compose)) ?? [])
         lines += HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPorts())
         lines += TakeoverReport.notes(on: workloads.map(\.spec), paths)
-        lines += MovedBinds.lines(of: names, paths).map { "note: \($0)" } + applied.warnings
+        lines += MovedBinds.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" } + applied.warnings
 
         var answer: CommandOutput = outcomes.answer(json: request.isJSON)
         answer.warning = (invitation?.warning ?? "") + ProjectApplication.text(lines) + answer.warning

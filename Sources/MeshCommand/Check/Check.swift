@@ -41,7 +41,7 @@ struct Check: Command {
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
         findings += ProjectChecks.findings(paths)
-        findings += FrozenOrders.findings(paths)
+        findings += FrozenFileOrderRepair.findings(paths)
         findings += IgnoredSettings.findings(paths)
         findings += ReservedNamespace.findings(paths)
         findings += SiteReport.findings(paths)
@@ -51,9 +51,10 @@ struct Check: Command {
         var forecast: [HostLossReport.Row] = []
         do {
             var report = try HostLossReport(paths)
-            let (found, unchecked) = OwnFiles.all(paths)
+            let (found, unchecked) = ContainerLayerData.all(paths)
             findings += unchecked.map {
-                .note("own files", OwnFiles.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")
+                .note(
+                    "own files", ContainerLayerData.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")
             }
             for (host, files) in found {
                 findings.append(.note("own files", files.warning(on: host), fix: files.advice))

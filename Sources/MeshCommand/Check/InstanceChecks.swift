@@ -63,7 +63,7 @@ enum InstanceChecks {
 
     /// Returns a finding if the instance's replicated state has a problem, or an empty array otherwise.
     private static func state(_ instance: Instance) -> [Finding] {
-        guard let trouble = instance.stateTrouble else { return [] }
+        guard let trouble = instance.stateStoreProblem else { return [] }
         let subject = "\(instance.workload) (\(instance.label)) state"
         return [
             trouble.stops

@@ -98,7 +98,8 @@ struct RunningProject {
                 let spec = order.spec
             else { return [] }
             let found: [PsRow] =
-                order.isUnstarted ? [] : (rows[service.workload] ?? []).filter { !$0.isPlaceless }
+                order.isUnstarted
+                ? [] : (rows[service.workload] ?? []).filter { !$0.isStoppedWithoutInstance }
             return RunningProject.slots(of: spec, found).map { number, row in
                 ServiceContainer(
                     service: service, spec: spec, number: number, state: RunningProject.state(of: row),
@@ -138,7 +139,7 @@ struct RunningProject {
                 .map(\.host))
         return try hosts.sorted { $0 ?? "" < $1 ?? "" }.flatMap { host -> [JSON] in
             var view = try DomainView(HostSelection(local: host == nil, host: host), directories.paths)
-            let reports: [(host: String?, report: JSON)] = try view.gather(query)
+            let reports: [(host: String?, report: JSON)] = try view.gatherReports(query)
             guard !reports.isEmpty else {
                 Notices.send(view.warning)
                 throw CommandError(

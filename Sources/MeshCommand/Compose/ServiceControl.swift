@@ -179,7 +179,7 @@ struct ServiceControl {
             try store.remove(image)
             lines += "\(name.shortName): removed\n"
         }
-        if !lines.isEmpty { try store.clean() }
+        if !lines.isEmpty { try store.removeUnusedData() }
         return lines
     }
 }

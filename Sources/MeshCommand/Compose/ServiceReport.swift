@@ -158,7 +158,7 @@ struct ServiceReport {
         let format = try RecordFormat(request.value(.format), fields: ["Driver", "Name", "Scope"])
         let others: [String] =
             try project.runner.flatMap { try DomainHosts($0) }?.allHosts().flatMap(\.hostStatus.volumes) ?? []
-        let existing = Set(ManagedVolume.all(in: request.paths).map(\.title) + others)
+        let existing = Set(ManagedVolume.all(in: request.paths).map(\.qualifiedName) + others)
         let used: [String] = services.flatMap {
             outline.source == nil
                 ? project.specs[$0.workload]?.configurationWithoutPeers?.writableVolumes ?? [] : $0.volumes

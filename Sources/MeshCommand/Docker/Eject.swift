@@ -68,7 +68,7 @@ struct Eject: Command {
         var ejection = Ejection(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
-        let ownFiles: [String] = OwnFiles.all(paths).found.map(\.files).filter {
+        let ownFiles: [String] = ContainerLayerData.all(paths).found.map(\.files).filter {
             $0.workload.hasPrefix(file.plan.namespace + "/")
         }.map {
             "\($0.workload) has files in \($0.directory), which isn't a volume, so they stay in mesh; mesh cp copies them"
@@ -186,8 +186,10 @@ private struct Ejection {
             try stop()
             try gather()
             for (volume, path, _) in project.binds {
-                if !isDry, let line = try OriginDirectory.put(volume, at: path, paths) { notes.append(line) }
-                tell("bind", volume.title, "put at \(path)")
+                if !isDry, let line = try OriginDirectory.moveVolume(volume, at: path, paths) {
+                    notes.append(line)
+                }
+                tell("bind", volume.qualifiedName, "put at \(path)")
             }
             for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
             if !isDry { try engine.addPlaceholders(for: project.volumes) }
@@ -248,13 +250,13 @@ private struct Ejection {
     private mutating func gather() throws {
         guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
         for (title, move) in project.volumes.map({ ($0.title, $0.move) })
-            + project.binds.map({ ($0.volume.title, $0.move) })
+            + project.binds.map({ ($0.volume.qualifiedName, $0.move) })
         {
             guard let former = move else { continue }
             // Look the volume's group up again, because its deployment orders have changed, and it may already have moved here
             // with another volume.
             let group = try domain.group(withVolume: title)
-            if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).carryOut() }
+            if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).perform() }
             tell("move", title, "moved here from \(former.home)")
         }
     }

@@ -188,7 +188,7 @@ struct MoveIn {
                 let known: StoredImage? = taken["\(name.fullName) \(id)"]
                 let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
                 taken["\(name.fullName) \(id)"] = image
-                try store.noteTaken(image, as: name, for: workload.spec.workload)
+                try store.recordDockerImport(image, as: name, for: workload.spec.workload)
                 if known == nil { lines.append("\(name.shortName): imported from docker") }
             }
         }
@@ -287,7 +287,7 @@ struct MoveIn {
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
                 ["\(title): copied from docker's volume \(name)"]
-                + (try VolumeRecovery.afterRestore(of: title, paths).lines)
+                + (try VolumeRecovery.activateRestoredData(of: title, paths).lines)
         }
         try engine.clean()
         try awaitStatus(with: Set(volumes.keys))

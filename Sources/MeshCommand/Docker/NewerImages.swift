@@ -157,7 +157,7 @@ struct NewerImages {
     }
 
     private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {
-        if let image = store.takenImage(name, for: workload) ?? store.image(name) {
+        if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
             return ImageFacts(image, request.paths)
         }
         // The image isn't stored here, but another host in the domain has it if the deployment order names it.

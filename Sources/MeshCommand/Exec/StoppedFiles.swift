@@ -35,7 +35,9 @@ struct StoppedFiles {
         let (here, hosts): (String, [DomainHosts.Host]) = (
             try domain.placedWorkloads().host, try domain.allHosts()
         )
-        let rows: [PsRow] = try PsReport.rows(runner).filter { $0.kept.slot == slot && !$0.isPlaceless }
+        let rows: [PsRow] = try PsReport.rows(runner).filter {
+            $0.kept.slot == slot && !$0.isStoppedWithoutInstance
+        }
         let last: String? = rows.min { $0.kept.duration < $1.kept.duration }.map { $0.host ?? here }
         guard
             let name = spec.placement.home.isEmpty

@@ -123,7 +123,7 @@ struct Explain: Command {
     static func ends(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [ExplainedEnd], silent: [String]) {
-        let ends = HostReports.told(by: instances).map { ExplainedEnd(told: $0, policy) }
+        let ends = HostReports.instanceReports(by: instances).map { ExplainedEnd(told: $0, policy) }
         let silent = zip(instances, ends).filter { $1 == nil }.map { "\($0.0.workload) (\($0.0.label))" }
         return (ends.compactMap { $0 }, silent)
     }

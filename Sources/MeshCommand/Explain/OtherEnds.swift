@@ -45,7 +45,7 @@ struct OtherEnds {
             name == WorkloadName.outsideClients.description
         }
         defer { warning = view.warning }
-        return try view.gather(HostQuery(kind: .ends, name: name)).map(
+        return try view.gatherReports(HostQuery(kind: .ends, name: name)).map(
             \.report)
     }
 

@@ -43,14 +43,14 @@ struct Flows: Command {
         var view = try self.view()
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)
-        let calls = try view.call(query, lasts: true)
+        let calls = try view.startRemoteQuery(query, lasts: true)
         // Loop until interrupted, or until the reader of standard output closes it.
         while true {
             var records = view.includesOwn ? own.records() : []
             if let calls {
                 calls.retryFailedCalls { _ in query }
                 for (host, event) in calls.events(of: calls.hostsWithOpenCalls, milliseconds: 200) {
-                    if case .failed(let failure) = event { view.fail(host, failure) }
+                    if case .failed(let failure) = event { view.recordFailure(host, failure) }
                     if case .bytes(let bytes) = event {
                         records += JSON(parsing: bytes)?.list.map { $0.taggedWithHost(host) } ?? []
                     }
@@ -58,7 +58,7 @@ struct Flows: Command {
             }
             view.tellWarning()
             let lines = records.map(Flow.init).map {
-                options.json ? "\($0.json)\n" : FlowTable.line($0, seenBy: $0.teller)
+                options.json ? "\($0.json)\n" : FlowTable.line($0, seenBy: $0.reporter)
             }
             try StandardOutput.write(Array(lines.joined().utf8))
             if calls == nil { usleep(200_000) }
@@ -68,13 +68,13 @@ struct Flows: Command {
     private func view() throws -> DomainView {
         let paths = options.directories.paths
         return try DomainView(hosts.value, paths, about: workload) {
-            HostReports(paths: paths).knows(workload ?? "")
+            HostReports(paths: paths).knowsWorkload(workload ?? "")
         }
     }
 
     func answer() throws -> CommandOutput {
         var view = try view()
-        let reports = try view.gather(
+        let reports = try view.gatherReports(
             HostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
         )
@@ -86,7 +86,7 @@ struct Flows: Command {
                     + "\n"
             }
         }
-        return view.completing(
+        return view.addingHostWarnings(
             CommandOutput(
                 text: text(ended ? Flow.newest(last, of: flows) : flows), exitCode: silent.isEmpty ? 0 : 1,
                 warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))
@@ -107,7 +107,7 @@ struct Flows: Command {
                 told.count == 1
                     || (isCallers(flow) || !told.contains(where: isCallers)) && shown.insert(flow.id).inserted
             else { continue }
-            table.add(flow, seenBy: told.map(\.teller))
+            table.add(flow, seenBy: told.map(\.reporter))
         }
         return table.text
     }

@@ -101,11 +101,11 @@ struct ForwardStatus {
         }
         let status = AdminClient.send(instance.socket, .get("/status"))
         if let report = (try? status.get())?.json {
-            list.count(Instance(directory: instance.directory, status: .success(report)))
+            list.updateCounts(Instance(directory: instance.directory, status: .success(report)))
         }
         var text = ""
-        for refusal in RefusalList.toldOnce(list.all).reversed() {
-            let key = "\(refusal.tried) \(refusal.rule)"
+        for refusal in RefusalList.deduplicated(list.all).reversed() {
+            let key = "\(refusal.attemptedDestination) \(refusal.rule)"
             // Report a refusal again only when its count has doubled, because a client may retry indefinitely.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }
             told[key] = refusal.count

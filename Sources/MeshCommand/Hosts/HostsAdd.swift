@@ -61,7 +61,7 @@ struct HostsAdd: Command {
         guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
         let scratch = String(cString: made)
         defer { _ = try? removeTree(scratch) }
-        var release = try ReleaseParcel(package: package, scratch: scratch)
+        var release = try ReleaseArchive(package: package, scratch: scratch)
         var added: [JSON] = []
         for host in hosts {
             let machine = NewMachine(host, sharing: scratch + "/ssh", isQuiet: options.json)

@@ -47,9 +47,9 @@ struct HostsBackup: Command {
         let groups = HostsBackup.volumesInUse(paths)
         var doubts: [String] = []
         let broken = ManagedVolume.all(in: paths).filter {
-            FileStatus($0.directory) == nil && !$0.isUsersDirectory
+            FileStatus($0.directory) == nil && !$0.isBindMountLink
         }.map {
-            Table.sanitized("mesh: the backup omits \($0.title), which is a broken link") + "\n"
+            Table.sanitized("mesh: the backup omits \($0.qualifiedName), which is a broken link") + "\n"
         }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
             doubts.append("files in volumes changed during the backup")
@@ -60,7 +60,7 @@ struct HostsBackup: Command {
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
             try pack([location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
             if let doubt = moment.doubt {
-                doubts.append("a database may not start from \(volumes[0].title): \(doubt)")
+                doubts.append("a database may not start from \(volumes[0].qualifiedName): \(doubt)")
             }
         }
         try sealed.write([])
@@ -84,8 +84,8 @@ struct HostsBackup: Command {
     /// are symbolic links are included too, because the state directory's archive would contain only the link.
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
-        for volume in ManagedVolume.all(in: paths) where !volume.isUsersDirectory {
-            let launches = Set(VolumeWriters(of: [volume.title], in: paths).launches)
+        for volume in ManagedVolume.all(in: paths) where !volume.isBindMountLink {
+            let launches = Set(VolumeWriters(of: [volume.qualifiedName], in: paths).launches)
             guard !launches.isEmpty || volume.isLinked else { continue }
             let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }
             groups.removeAll { !$0.launches.isDisjoint(with: launches) }
@@ -121,7 +121,7 @@ struct HostsBackup: Command {
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =
             HostsBackup.leftOut + invitations + (withoutImages ? ["./images"] : [])
-            + volumes.map { "./volumes/\($0.title)" }
+            + volumes.map { "./volumes/\($0.qualifiedName)" }
         // Anchor the patterns at the top of the state directory, because a volume may contain files with any name.
         let patterns = names.flatMap { $0.hasPrefix("./") ? [$0] : ["./" + $0, "./system/" + $0] }
         return ["--anchored", "--no-wildcards-match-slash"] + patterns.map { "--exclude=" + $0 }

@@ -73,7 +73,7 @@ struct HostsRemove: Command {
             // Only record a failure here, so that the host is revoked even if its deployment order can't be written, for example
             // on a full disk.
             do {
-                services = try LostHome.services(of: host.name, domain)
+                services = try LostHostFailover.services(of: host.name, domain)
                 try domain.changeHost(host.name, keyID: host.issuerKeyID) {
                     ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
                 }
@@ -100,7 +100,8 @@ struct HostsRemove: Command {
         answer.warning += HostsRemove.notes(
             left, doubtful + (try SignatureRenewal.strangeKeys(paths, besides: removal.hosts)))
         answer.warning += exposed + failure
-        let (work, areRunning) = LostHome.afterRemoval(of: host.name, services: services, paths)
+        let (work, areRunning) = LostHostFailover.startServicesAfterRemoval(
+            of: host.name, services: services, paths)
         if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
         guard !options.json else {
             if let tokens = guests.json, let report = JSON(parsing: Array(answer.text.utf8)) {

@@ -72,22 +72,22 @@ struct NewMachine {
 
     // MARK: Installing
 
-    func install(_ release: inout ReleaseParcel) throws {
+    func install(_ release: inout ReleaseArchive) throws {
         let facts: [String: String] = try run("the check", NewMachine.check)
         guard facts["system"] == "Linux" else {
             throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
         }
         report("connected, architecture \(facts["processor"] ?? "?")")
         guard !release.isInstalled(facts) else { return report("this release of mesh is already installed") }
-        try release.refuse(facts, of: name)
+        try release.checkCompatibility(facts, of: name)
         guard facts["user"] == "0" || facts["sudo"] != nil else {
             throw CommandError(
                 "\(name): this user is not root, and sudo is not installed",
                 fix: "log in as root, or install mesh there first")
         }
-        let file: HeldFile = try HeldFile(try release.file())
+        let file: OpenReleaseFile = try OpenReleaseFile(try release.file())
         let upload = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
-            let next: () throws -> [UInt8] = file.pieces()
+            let next: () throws -> [UInt8] = file.chunkReader()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}
         }
         // Use a unique file name, because an earlier attempt may still be installing its own file.
@@ -105,7 +105,7 @@ struct NewMachine {
             lasting $root env DEBIAN_FRONTEND=noninteractive sh -ec "$1" sh "$here/$2" "$(id -un)"
             """
         let steps = """
-            trap 'rm -f "$1"' EXIT; touch unfinished; \(release.installation); \
+            trap 'rm -f "$1"' EXIT; touch unfinished; \(release.installScript); \
             [ "$2" = root ] || loginctl enable-linger "$2" || true; rm unfinished
             """
         let options: [String] = asks ? ["-t", "-o", "LogLevel=ERROR"] : ["-T", "-n"]

@@ -39,7 +39,7 @@ struct ImageImport: Command {
                 outcomes.add(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(path, error) }
         }
-        try store.clean()
+        try store.removeUnusedData()
         return outcomes.answer(json: options.json)
     }
 }

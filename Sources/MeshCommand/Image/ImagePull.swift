@@ -46,14 +46,14 @@ struct ImagePull: Command {
             var source = ImageSource(of: name)
             source.timeout = timeout
             do throws(CommandError) {
-                let image = try store.bringFromAnywhere(source, as: name, login: login)
+                let image = try store.fetchFromAnySource(source, as: name, login: login)
                 let access = RegistryAccess(store.paths)
-                if let login, access.isFollowed(name) { try access.keep(login, for: name) }
+                if let login, access.isFollowed(name) { try access.store(login, for: name) }
                 outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.fullName, error) }
         }
         // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.
-        if !outcomes.hasFailed { try store.clean() }
+        if !outcomes.hasFailed { try store.removeUnusedData() }
         return outcomes
     }
 }

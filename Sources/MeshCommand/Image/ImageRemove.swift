@@ -23,7 +23,7 @@ struct ImageRemove: Command {
                 }
             } catch { outcomes.fail(name, error) }
         }
-        try store.clean()
+        try store.removeUnusedData()
         return outcomes.answer(json: options.json)
     }
 

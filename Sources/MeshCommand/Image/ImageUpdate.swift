@@ -54,15 +54,15 @@ struct ImageUpdate: Command {
         let names = try ManagedNames.workloads(subjects.names, among: sources)
         var outcomes = ManagedOutcomes()
         let store = ImageStore(paths: runner.paths)
-        try store.holding {
+        try store.withSharedLock {
             try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
             for hosts in all {
                 var round = UpdateRound(hosts: hosts, isOnce: isOnce, options.directories.value)
                 try round.carryOut(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
             }
         }
-        try store.clean()
-        RegistryAccess(runner.paths).sweep()
+        try store.removeUnusedData()
+        RegistryAccess(runner.paths).removeUnusedEntries()
         return outcomes.answer(json: options.json)
     }
 }
@@ -135,7 +135,7 @@ private struct UpdateRound {
             let result =
                 newest[image]
                 ?? Result { () throws(CommandError) in
-                    if case .digest(let index) = TagProbe.ask(for: image, paths),
+                    if case .digest(let index) = TagProbe.queryDigest(for: image, paths),
                         let known = store.image(image, index: index)
                     {
                         return known
@@ -146,7 +146,7 @@ private struct UpdateRound {
             _ = try result.get()
             // Store the registry login for scheduled updates, because it has just worked for a user who ran this command.
             let access = RegistryAccess(paths)
-            if !isOnce, access.isFollowed(image) { try access.keep(for: image) }
+            if !isOnce, access.isFollowed(image) { try access.store(for: image) }
         }
     }
 
@@ -154,7 +154,7 @@ private struct UpdateRound {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
-            (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths).order(
+            (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths).digestForOrder(
                 of: image, named: name, after: old)
             if old.healthOfImage != nil, name.shortName == old.decodedConfiguration?.image.name {
                 spec.health = image.healthCheck
@@ -179,7 +179,9 @@ private struct UpdateRound {
         try KeyFiles.replace(triedFile(spec.workload), Array(spec.images.text.utf8))
         guard try hosts.order(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {
-            if case .success(let image)? = newest[name] { try ImageStore(paths: paths).give(name, to: image) }
+            if case .success(let image)? = newest[name] {
+                try ImageStore(paths: paths).assignName(name, to: image)
+            }
         }
     }
 }

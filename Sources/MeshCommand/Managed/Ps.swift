@@ -61,7 +61,7 @@ struct Ps: Command, ServiceCommand {
     func answer() throws -> CommandOutput {
         var answer: CommandOutput = try report().failing(
             by: HostMembership.problem(options.directories.paths))
-        if !options.json { answer.warning += ProjectChecks.notes(options.directories.paths) }
+        if !options.json { answer.warning += ProjectChecks.lostCheckoutNotes(options.directories.paths) }
         return answer
     }
 
@@ -80,7 +80,7 @@ struct Ps: Command, ServiceCommand {
             return CommandOutput(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
-        return try PsReport.answer(
+        return try PsReport.commandOutput(
             runner, options.directories.paths, hosts: hosts.value, isJSON: options.json,
             showsPorts: isatty(STDOUT_FILENO) == 1)
     }

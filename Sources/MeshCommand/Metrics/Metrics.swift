@@ -58,7 +58,7 @@ struct Metrics: Command {
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []
         var isWhole = true
-        let host = HostFigures(paths)
+        let host = HostMetrics(paths)
         for (instance, answer) in zip(instances, answers) {
             let text = (try? answer.get()).flatMap { $0.isOK ? $0.text : nil }
             if text == nil { isWhole = false }
@@ -73,7 +73,7 @@ struct Metrics: Command {
                     [
                         ("workload", instance.workload), ("instance", instance.label),
                         ("mesh_instance", instance.label),
-                    ], up + ProgramFigures(instance, host).metrics + (text ?? "")
+                    ], up + ProgramMetrics(instance, host).metrics + (text ?? "")
                 ))
         }
         return (PrometheusText.merged(parts + [([], host.metrics)]), isWhole)

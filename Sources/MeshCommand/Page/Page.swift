@@ -25,7 +25,7 @@ struct Page: ParsableCommand {
     func run() throws {
         let (listener, port) = try listen()
         let isJSON = options.json
-        let access = try PageAccess { word, isFirst in
+        let access = try StatusPageAuthenticator { word, isFirst in
             let address = "http://127.0.0.1:\(port)/\(word)"
             if !isFirst {
                 StandardError.write("mesh: a browser has opened the page; URL for another browser:\n")
@@ -39,7 +39,7 @@ struct Page: ParsableCommand {
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")
         }
         RunnerClient.forbidStart()
-        let site = PageSite(access: access, directories: options.directories.value)
+        let site = StatusPageRouter(access: access, directories: options.directories.value)
         mesh_release_start_memory()
         HTTPServer(listener: listener).serveRequests { request, _ in site.respond(to: request) }
     }

@@ -71,9 +71,9 @@ struct Drain: Command {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         if try off || HostDuty.isDeclaredOff(host, hosts) { return try giveUp(hosts) }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
-        let (found, unchecked) = OwnFiles.all(on: host, options.directories.paths)
+        let (found, unchecked) = ContainerLayerData.all(on: host, options.directories.paths)
         for name in unchecked {
-            Notices.send(Table.sanitized("warning: " + OwnFiles.uncheckedWarning(on: name)) + "\n")
+            Notices.send(Table.sanitized("warning: " + ContainerLayerData.uncheckedWarning(on: name)) + "\n")
         }
         for (_, files) in found {
             let line: String =
@@ -85,7 +85,7 @@ struct Drain: Command {
         var answer = try HostDuty.set(host, .drained, options)
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
-            try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, besides: ejected, hosts) : []
+            try HostDuty.isAlive(host, hosts) ? try HomeHostDrain.drain(host, besides: ejected, hosts) : []
         failures += ejected.sorted().map {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
@@ -179,10 +179,10 @@ struct Drain: Command {
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
-            (spec.decodedConfiguration.map { UnnamedMount.all(of: $0, spec, paths) } ?? []).map { mount in
+            (spec.decodedConfiguration.map { UnprotectedMount.all(of: $0, spec, paths) } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
                 return
-                    "warning: \(spec.workload) moved without \(mount.wording), which stays on \(host)\(rest)"
+                    "warning: \(spec.workload) moved without \(mount.displayText), which stays on \(host)\(rest)"
             }
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
@@ -204,14 +204,14 @@ struct Drain: Command {
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {
             try HostDuty.requireKnown(host, hosts)
         }
-        try LostHome.refuseAlive(host, hosts)
+        try LostHostFailover.requireHostIsDown(host, hosts)
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
-        let lost = try LostHome(host, empty: empties, accepted: pairs, hosts)
-        let services: [WorkloadName] = try LostHome.services(of: host, hosts)
-        var (begun, failures) = try lost.giveUp(isConfirmed: yes, hosts)
-        failures += try LostHome.awaitStart(of: services, besides: host, hosts)
+        let lost = try LostHostFailover(host, empty: empties, accepted: pairs, hosts)
+        let services: [WorkloadName] = try LostHostFailover.services(of: host, hosts)
+        var (begun, failures) = try lost.declareLost(isConfirmed: yes, hosts)
+        failures += try LostHostFailover.awaitStart(of: services, besides: host, hosts)
         let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
         let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {

@@ -49,7 +49,7 @@ struct RecordsVerify: Command {
         let bundles = try bundles()
         let verdicts = try series().map { (series) throws(CommandError) in
             try SeriesVerdict(
-                OpenSeries(series.base), written: written.count(of: series), bundles: bundles,
+                OpenRecordFiles(series.base), written: written.count(of: series), bundles: bundles,
                 mustEnd: strict && !written.runs(series))
         }
         let isIntact = verdicts.allSatisfy(\.isIntact)
@@ -78,7 +78,7 @@ struct RecordsVerify: Command {
         let files = StoredRecords.all(in: options.directories.paths)
         guard let subject else { return RecordSeries.all(of: files) }
         if let status = FileStatus(subject), !status.isDirectory { return [RecordSeries(holding: subject)] }
-        let found = RecordSeries.all(of: files.filter { $0.isCalled(subject) })
+        let found = RecordSeries.all(of: files.filter { $0.matchesName(subject) })
         guard !found.isEmpty else {
             throw CommandError(
                 "\"\(subject)\" is neither a records file nor a workload with records in "
@@ -131,7 +131,7 @@ struct SeriesVerdict {
     ///   - written: the number of lines that the sidecar reports having written, if it is running.
     ///   - mustEnd: whether a missing closing signature is a failure.
     init(
-        _ open: OpenSeries, written: Int?, bundles: [TrustBundle], mustEnd: Bool
+        _ open: OpenRecordFiles, written: Int?, bundles: [TrustBundle], mustEnd: Bool
     ) throws(CommandError) {
         series = open.series
         var chain = RecordChain(mayLackBeginning: series.mayLackBeginning)
@@ -139,7 +139,7 @@ struct SeriesVerdict {
             bundles: bundles, instance: series.instance, mayLackBeginning: series.mayLackBeginning)
         var removals: [String] = []
         try open.readLines { line, end, file, number in
-            if RecordLine.isRemoval(line), removals.count < SeriesVerdict.removalsMaximum {
+            if RecordLine.isRemovalNotice(line), removals.count < SeriesVerdict.removalsMaximum {
                 removals.append(SeriesVerdict.removal(JSON(parsing: Array(line)) ?? .null))
             }
             let before = chain.previous ?? RecordChain.beginning
@@ -150,9 +150,9 @@ struct SeriesVerdict {
         self.signatures = signatures
         self.removals = removals
         lacksEnd = mustEnd && chain.lines > 0 && !signatures.isEnded
-        if chain.wantsPlaces {
+        if chain.needsPredecessorSearch {
             try open.readLines { line, _, file, number in
-                chain.offer(line, file: file, number: number)
+                chain.matchPredecessor(line, file: file, number: number)
             }
         }
         self.chain = chain
@@ -243,10 +243,10 @@ struct SeriesVerdict {
             notes.append(
                 "the oldest line's content can't be verified: earlier files were removed by rotation")
         }
-        if signatures.count > 0, !signatures.isAnybodyKnown {
+        if signatures.count > 0, !signatures.hasTrustBundle {
             notes.append("cannot verify the signer: there is no trust bundle here; specify one with --bundle")
         }
-        let isSigned = signatures.count > 0 || signatures.isAnybodyKnown
+        let isSigned = signatures.count > 0 || signatures.hasTrustBundle
         if chain.lines > 0, isSigned, !signatures.isEnded, !lacksEnd {
             let count = signatures.unsignedTail
             notes.append(

@@ -127,7 +127,7 @@ struct PreparedRun {
         if isSent, !spec.images.isEmpty {
             setenv(MeshPaths.orderedImageName, spec.images.text, 1)
         } else if let image = try? ImageName(parsing: configuration.image.name),
-            let digest = ImageStore(paths: paths).takenImage(image, for: run.name)?.digest
+            let digest = ImageStore(paths: paths).dockerImportedImage(image, for: run.name)?.digest
         {
             var digests = ImageDigests()
             digests[image] = digest

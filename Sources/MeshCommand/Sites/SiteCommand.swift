@@ -44,7 +44,7 @@ struct SiteList: Command {
             let problem = row.state.problem
             table.add([
                 row.address, row.route.call.spelling, issuer, end.map { String($0.prefix(10)) } ?? "",
-                row.state.word + (problem.map { ": \($0)" } ?? ""),
+                row.state.displayName + (problem.map { ": \($0)" } ?? ""),
             ])
             func text(_ value: String?) -> JSON { value.map { .text($0) } ?? .null }
             members.append(
@@ -53,7 +53,7 @@ struct SiteList: Command {
                     "workload": .text(row.route.workload.description),
                     "port": .number(Int(row.route.call.port ?? 0)), "certificate": .text(issuer),
                     "ends": text(end),
-                    "obtained_by": text(row.host), "state": .text(row.state.word),
+                    "obtained_by": text(row.host), "state": .text(row.state.displayName),
                     "error": text(problem?.what), "fix": text(problem?.fix),
                 ]))
         }
@@ -93,7 +93,7 @@ struct SiteRenew: Command {
         let isChosen = { (row: SiteReport.Row) in
             wanted.isEmpty ? CertificateOrder(row.name, in: plan) != nil : wanted.contains(row.name)
         }
-        try report.request(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
+        try report.requestCertificates(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
         let rows = try report.wait(grace: 0, timeout: 300_000, for: isChosen)
         var answer = SiteList.answer(rows, json: options.json)
         answer.exitCode = rows.allSatisfy { $0.state == .served } ? 0 : 1
@@ -122,7 +122,7 @@ struct SiteAuthority: Command {
         }
         if replace {
             guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
-            try store.add([try OwnAuthority.root(replacing: root, directories.paths)])
+            try store.add([try PrivateSiteAuthority.makeRoot(replacing: root, directories.paths)])
         }
         let certificate = (store[.authority] ?? root).certificate
         return CommandOutput(

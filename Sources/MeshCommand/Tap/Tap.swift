@@ -58,7 +58,7 @@ struct TapTurn {
     }
 
     private static func files(_ workload: String, _ paths: MeshPaths) -> [StoredRecords] {
-        StoredRecords.all(in: paths).filter { !$0.isRotated && $0.isCalled(workload) }
+        StoredRecords.all(in: paths).filter { !$0.isRotated && $0.matchesName(workload) }
     }
 
     /// Returns the formatted events that were recorded since the last call.
@@ -69,7 +69,7 @@ struct TapTurn {
         var text = ""
         for path in followers.keys.sorted() {
             guard let (file, follower) = followers[path] else { continue }
-            for line in follower.lines() {
+            for line in follower.readNewLines() {
                 guard let tapped = TapLine(line) else { continue }
                 text +=
                     json

@@ -46,7 +46,7 @@ struct Top: Command {
         let milliseconds = Int(interval * 1_000)
         let query = HostQuery(
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
-        let calls = try view.call(query, lasts: true)
+        let calls = try view.startRemoteQuery(query, lasts: true)
         var others: [String: JSON] = [:]
         var drawsAt = MonotonicTime.millisecondsExcludingSuspend()
         while true {
@@ -66,10 +66,10 @@ struct Top: Command {
                 (host: String?.some($0.key), report: $0.value)
             }
             let silent = view.known.map(\.hostStatus.host).filter {
-                others[$0] == .null || others[$0] == nil && view.isLost($0)
+                others[$0] == .null || others[$0] == nil && view.isUnreachable($0)
             }
             let table =
-                text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
+                text((view.includesOwn ? [(nil, try own.sampleReport())] : []) + reports, own: view.own)
                 + silent.map { "\($0) is not responding\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
@@ -81,7 +81,7 @@ struct Top: Command {
     private func view() throws -> DomainView {
         let paths = options.directories.paths
         return try DomainView(hosts.value, paths, about: subject.workload) {
-            HostReports(paths: paths).knows(subject.workload ?? "")
+            HostReports(paths: paths).knowsWorkload(subject.workload ?? "")
         }
     }
 
@@ -95,7 +95,7 @@ struct Top: Command {
             "machines": .list(reports.map { $0.report["machine"] }),
             "requests": .list(RequestsReport.rows(in: reports)),
         ])
-        return view.completing(
+        return view.addingHostWarnings(
             CommandOutput(text: options.json ? "\(json)\n" : text(reports, own: view.own)))
     }
 
@@ -118,7 +118,7 @@ struct Top: Command {
             return troubles
                 + (hasHosts ? "No such workload is running.\n" : "No workloads are running here.\n")
         }
-        let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostFigures.line)
+        let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostMetrics.line)
             .joined()
         var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
         let shown: [JSON] = rows.filter { subject.workload != nil || !fold.folds($0["WORKLOAD"].text ?? "") }

@@ -132,9 +132,9 @@ final class DomainUpgrade {
         request.files = files
         request.takesLeaders = takesLeaders
         return try CommandError.withHostPrefix(host) {
-            if !files.isEmpty { try ask(host, request.asking(.receive)) { _ in } }
-            try ask(host, request.asking(.start)) { _ in }
-            let end = try follow(host, request.asking(.follow))
+            if !files.isEmpty { try ask(host, request.withStep(.receive)) { _ in } }
+            try ask(host, request.withStep(.start)) { _ in }
+            let end = try follow(host, request.withStep(.follow))
             if let what = end["what"].text { throw CommandError(what, fix: end["fix"].text ?? "") }
             return end["leaders"].integer ?? 0
         }
@@ -163,7 +163,7 @@ final class DomainUpgrade {
     }
 
     private func ask(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
-        let pieces = source.pieces(of: request.files)
+        let pieces = source.chunkReader(of: request.files)
         guard host != own, let socket else {
             return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
         }

@@ -60,8 +60,10 @@ struct Upgrade: Command {
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()
-        let pins: String = PinnedOrders.notes(options.directories.paths).map { Table.sanitized($0) + "\n" }
-            .joined()
+        let pins: String = PinnedOrders.upgradeNotes(options.directories.paths).map {
+            Table.sanitized($0) + "\n"
+        }
+        .joined()
         if !plan { try upgrade.carryOut() }
         return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isWhole ? 0 : 1,

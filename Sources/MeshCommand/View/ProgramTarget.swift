@@ -37,8 +37,8 @@ extension ProgramTarget {
         guard let workload = meant.first else {
             // No managed workload matches, so query the other hosts: the instance may have been started manually, or be named by
             // its id.
-            view.choose(for: [])
-            let reports = try view.gatherOthers(HostQuery(kind: .status, name: name))
+            view.chooseHosts(for: [])
+            let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
                 try ProgramTarget.refuse(unless: view, name)
                 return nil

@@ -57,9 +57,9 @@ struct VolumeAccept: Command {
     }
 
     private func end(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws -> CommandOutput {
-        try SplitEnd.run(split, on: host, hosts)
+        try VolumeSplitResolution.run(split, on: host, hosts)
         var outcomes = ManagedOutcomes()
-        for member in try SplitEnd.joined(split, hosts).members where !member.isStopped {
+        for member in try VolumeSplitResolution.connectedGroup(split, hosts).members where !member.isStopped {
             outcomes.add(member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts)
         }
         let started: CommandOutput = outcomes.answer(json: options.json)

@@ -45,7 +45,7 @@ struct VolumeBackup: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
-        if !ManagedVolume.all(in: paths).contains(where: { $0.title == self.volume }),
+        if !ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == self.volume }),
             let home = try VolumeGroup.localAndDomainGroups(paths).first(where: {
                 $0.volumes.contains(self.volume)
             })?.home,
@@ -59,7 +59,7 @@ struct VolumeBackup: Command {
         if let status = FileStatus(file), !status.isRegular || FilePath.directory(of: file) == "/dev" {
             throw CommandError("\(file) is not a regular file", fix: "specify a file's name", exitCode: 64)
         }
-        try volume.refuseBrokenLink()
+        try volume.requireIntactLink()
         let moment = PointInTimeVolumes(of: [volume], paths)
         defer { withExtendedLifetime(moment) {} }
         let pause = moment.pauseMilliseconds
@@ -85,11 +85,11 @@ struct VolumeBackup: Command {
     private func backUp(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         let own = ImageHost.ownName(paths)
         let group = try VolumeGroup.localAndDomainGroups(paths).first {
-            $0.volumes.contains(volume.title) && ($0.home.isEmpty || $0.home == own)
+            $0.volumes.contains(volume.qualifiedName) && ($0.home.isEmpty || $0.home == own)
         }
         guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
             throw CommandError(
-                "no service on this host has backups configured for \(volume.title)",
+                "no service on this host has backups configured for \(volume.qualifiedName)",
                 fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
@@ -114,7 +114,7 @@ struct VolumeBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw CommandError(
-                "cannot write \(volume.title) to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check the free disk space at the destination")
         }
         guard Durable.sync(draft), Durable.rename(draft, to: file) else {

@@ -30,8 +30,8 @@ struct VolumeOutcome {
     func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
         let text =
             json
-            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome.json)]).adding(facts))"
-            : "\(volume.title): \(Table.sanitized(outcome.text))"
+            ? "\(JSON.object(["volume": .text(volume.qualifiedName), "done": .bool(true), "outcome": .text(outcome.json)]).adding(facts))"
+            : "\(volume.qualifiedName): \(Table.sanitized(outcome.text))"
         return CommandOutput(text: text + "\n", warning: warning)
     }
 }

@@ -51,16 +51,16 @@ struct VolumeEdits: Command {
     func answer() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let target = try EditTarget(volume, paths)
-        let bind: MovedBind = target.bind(in: try editedDirectory(of: target, paths))
+        let bind: RelocatedBindMount = target.bind(in: try editedDirectory(of: target, paths))
         let edits = BindEdits(bind, paths)
         if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
-        let found: MovedBind.Edits = edits.preview(with: chosen)
+        let found: RelocatedBindMount.Edits = edits.preview(with: chosen)
         let advice = EditAdvice(bind, target.mount, here: ImageHost.ownName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.refusal(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
-                "\(bind.directory) has more than \(MovedBind.Edits.filesMaximum) files",
+                "\(bind.directory) has more than \(RelocatedBindMount.Edits.filesMaximum) files",
                 fix: "copy the edited files with mesh cp")
         }
         var states: [String: String] = [:]
@@ -75,7 +75,7 @@ struct VolumeEdits: Command {
                 "note: a file that differs without an edit is replaced only with --deliver --file PATH\n"
         }
         guard deliver else { return result }
-        var rest: MovedBind.Edits = found
+        var rest: RelocatedBindMount.Edits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
         guard rest.openFiles.isEmpty else { throw advice.refusal(of: rest) }
         try edits.overwrite(with: chosen)
@@ -87,7 +87,7 @@ struct VolumeEdits: Command {
         return result
     }
 
-    private func relativePath(_ file: String, in bind: MovedBind) throws(CommandError) -> String {
+    private func relativePath(_ file: String, in bind: RelocatedBindMount) throws(CommandError) -> String {
         let typed: String = MountRoles.whole(file, in: FilePath.resolved("."))
         // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
@@ -119,7 +119,8 @@ struct VolumeEdits: Command {
         return origin.path
     }
 
-    private func output(_ files: [(path: String, state: String)], _ bind: MovedBind) -> CommandOutput {
+    private func output(_ files: [(path: String, state: String)], _ bind: RelocatedBindMount) -> CommandOutput
+    {
         guard !options.json else {
             let rows: [JSON] = files.map { .object(["path": .text($0.path), "state": .text($0.state)]) }
             let facts: JSON = .object([
@@ -132,7 +133,7 @@ struct VolumeEdits: Command {
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])
-        for (path, state) in files { table.add([BindPaths.spelling(bind.paths(of: [path])), state]) }
+        for (path, state) in files { table.add([BindPaths.displayPath(bind.paths(of: [path])), state]) }
         return CommandOutput(text: table.text)
     }
 }

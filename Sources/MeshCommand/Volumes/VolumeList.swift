@@ -35,7 +35,7 @@ struct VolumeList: Command {
 
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
-        let warning = OrphanedChanges.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
+        let warning = OrphanedLayerCleanup.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
         let domain = DomainHosts.connectIfSynced(paths)
         let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.groups() ?? []
@@ -75,7 +75,7 @@ struct VolumeList: Command {
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : [])
-                    + (hasBinds ? [binds[row.volume].map(BindPaths.spelling) ?? "-"] : []))
+                    + (hasBinds ? [binds[row.volume].map(BindPaths.displayPath) ?? "-"] : []))
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", trouble,
                 record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? "",
@@ -96,7 +96,8 @@ struct VolumeList: Command {
             text: rows.isEmpty
                 ? "No volumes are stored here.\n"
                 : table.text + notes
-                    + MovedBinds.lines(of: nil, paths).map { Table.sanitized($0) + "\n" }.joined(),
+                    + MovedBinds.unusedDirectoryMessages(of: nil, paths).map { Table.sanitized($0) + "\n" }
+                    .joined(),
             warning: warning)
     }
 
@@ -108,8 +109,8 @@ struct VolumeList: Command {
         var rows = ManagedVolume.all(in: paths).map { volume in
             let run = try? UserNamespaceRun.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
             return Row(
-                volume: volume.title, host: own,
-                users: volume.users(kept, in: paths).map(\.workload.description),
+                volume: volume.qualifiedName, host: own,
+                users: volume.workloadsUsingVolume(kept, in: paths).map(\.workload.description),
                 bytes: run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) },
                 directory: volume.directory, location: volume.linkTarget)
         }

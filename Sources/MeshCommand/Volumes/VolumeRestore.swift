@@ -49,7 +49,7 @@ struct VolumeRestore: Command {
     func answer() throws -> CommandOutput {
         let source: VolumeRestoration.Source =
             backup ? .backup(place: file, try choice()) : file.map { .file($0) } ?? .copy
-        if source == .copy, let loss = try AsideLoss(volume, options.directories.paths) {
+        if source == .copy, let loss = try RollbackLossWarning(volume, options.directories.paths) {
             try Confirmation.ask(loss.text, isConfirmed: yes)
         }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)

@@ -45,6 +45,6 @@ struct Why: Command {
                 fix: KnownNames(paths, try Instance.all(in: paths)).suggestion(for: workload)
                     ?? "run mesh why without a name")
         }
-        return try report.answer(last: last, isJSON: options.json)
+        return try report.commandOutput(last: last, isJSON: options.json)
     }
 }

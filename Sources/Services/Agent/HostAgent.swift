@@ -37,7 +37,7 @@ final class HostAgent {
     /// The running jobs. Each pidfd becomes readable when its process exits.
     private var jobs: [pid_t: (key: AgentJob.Key, pidfd: Int32)] = [:]
     private var watch: RevisionWatch?
-    private var backoff = LookPace(at: MonotonicTime.millisecondsExcludingSuspend())
+    private var backoff = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
     private var volumes = VolumeJobs(.current())
@@ -96,8 +96,8 @@ final class HostAgent {
         }
         guard !volumes.controller.isWaiting, watch?.isOpen == true else { return reconciledAt + minimum }
         let untilJob: Int =
-            schedule.next(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
-        return reconciledAt + max(minimum, min(untilJob, backoff.pause(atLeast: minimum, at: reconciledAt)))
+            schedule.nextDueTime(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
+        return reconciledAt + max(minimum, min(untilJob, backoff.delay(atLeast: minimum, at: reconciledAt)))
     }
 
     // MARK: Processes
@@ -180,18 +180,20 @@ final class HostAgent {
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
         start("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            if let domain = DomainHosts.connectIfSynced(paths) { try FrozenOrders.disarm(domain) }
-            try FrozenOrders.setDirectoriesAside(paths)
+            if let domain = DomainHosts.connectIfSynced(paths) {
+                try FrozenFileOrderRepair.repairOrders(domain)
+            }
+            try FrozenFileOrderRepair.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: ownName, paths) }
         // The host's refusals change when an order becomes readable, which must also trigger a fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
         start("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            ProjectStore(paths).sweep()
+            ProjectStore(paths).removeUnreferenced()
             try ProjectTransfer(paths).fetchMissing()
         }
         fetchStandbyImages()
-        if let view { try troubles.note(groups, view, domain) }
+        if let view { try troubles.writeCurrentTroubles(groups, view, domain) }
     }
 
     private func fetchStandbyImages() {
@@ -207,14 +209,14 @@ final class HostAgent {
 /// Dispatches the hidden subcommands that run the agent and its worker processes.
 package enum AgentProcesses {
     package static func runIfNamed(_ words: [String]) {
-        OrphanedChanges.runIfNamed(words)
+        OrphanedLayerCleanup.runIfRequested(words)
         switch words.first {
         case HostAgent.subcommand: HostAgent.run()
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
-        case MeshPaths.ownFilesSubcommand: OwnFiles.markForReboot(Set(words.dropFirst()))
-        case VolumeRecord.lastCopiesSubcommand: LastCopies.run()
+        case MeshPaths.ownFilesSubcommand: ContainerLayerData.markForReboot(Set(words.dropFirst()))
+        case VolumeRecord.lastCopiesSubcommand: ShutdownCopySender.run()
         case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
         default: return
         }

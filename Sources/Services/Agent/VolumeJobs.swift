@@ -35,7 +35,7 @@ package struct VolumeJobs {
         for group in groups where view.hosts.count > 1 && BackupKey.isMissing(for: group, paths) {
             jobs.append(
                 AgentJob("the backup key of \(group.title)") { [paths] in
-                    try BackupKey.needed(for: group, paths)
+                    try BackupKey.loadOrFetch(for: group, paths)
                 })
         }
         return jobs + cleanupJobs(keeping: groups.filter { !$0.home.isEmpty })
@@ -44,14 +44,14 @@ package struct VolumeJobs {
     /// Finishes interrupted transfers, and removes the snapshots that no group needs.
     private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
-        var jobs: [AgentJob] = copies.filter { HeldCopy.isUnfinished($0, paths) }.map { record in
+        var jobs: [AgentJob] = copies.filter { StoredVolumeCopy.isUnfinished($0, paths) }.map { record in
             AgentJob("the copy of \(record.volumes[0])") { [paths] in
-                _ = try HeldCopy(of: record.volumes, paths)
+                _ = try StoredVolumeCopy(of: record.volumes, paths)
             }
         }
-        let unfinished: [String] = HeldCopy.abandoned(besides: copies, paths)
+        let unfinished: [String] = StoredVolumeCopy.abandonedDirectories(besides: copies, paths)
         if !unfinished.isEmpty {
-            jobs.append(AgentJob("unfinished copies") { HeldCopy.remove(abandoned: unfinished) })
+            jobs.append(AgentJob("unfinished copies") { StoredVolumeCopy.remove(abandoned: unfinished) })
         }
         let used: [String] = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
         let candidates: [String] = FileBytes.names(in: paths.snapshotsDirectory)
@@ -64,9 +64,9 @@ package struct VolumeJobs {
         return jobs
     }
 
-    private func localState(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
+    private func localState(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.LocalState {
         let own: String? = ImageHost.ownName(paths)
-        var local = VolumeController.Local()
+        var local = VolumeController.LocalState()
         local.records = VolumeRecords(paths: paths).all
         local.lineages = LineageRecords(paths: paths).all
         for group in groups {
@@ -86,7 +86,7 @@ package struct VolumeJobs {
             if let backup = ScheduledBackup(group, paths), backup.isDue {
                 local.dueBackups[group.volumes] = backup.name
             }
-            if group.copies > 1 { local.servers[group.volumes] = LogSender.server(of: group, paths) }
+            if group.copies > 1 { local.servers[group.volumes] = LogSender.serverProcess(of: group, paths) }
             if hasStaleSnapshot(group) { local.staleSnapshots.insert(group.volumes) }
         }
         return local
@@ -128,9 +128,10 @@ package struct VolumeJobs {
         case .dropCopies:
             if hasStaleSnapshot(group) { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
             try VolumeExaminer(group, paths).verify(group)
-            if let view { CopySender.dropSurplus(group, besides: [], view, paths) }
-        case .retire: try FormerHome.retire(group, paths)
-        case .abandonRestore(let volumes): try FormerHome.setAside(restored: volumes, of: group, paths)
+            if let view { CopySender.dropSurplusCopies(group, besides: [], view, paths) }
+        case .retire: try MovedVolumeCleanup.removeOrSetAside(group, paths)
+        case .abandonRestore(let volumes):
+            try MovedVolumeCleanup.setAside(restored: volumes, of: group, paths)
         case .backUp: try ScheduledBackup(group, paths)?.run(isForced: false)
         }
     }

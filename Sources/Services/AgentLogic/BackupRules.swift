@@ -61,7 +61,7 @@ package struct BackupRules {
     /// Returns whether a backup is due. The first one is due immediately, so that a wrong destination or password is noticed early.
     ///
     /// - Parameter offset: returns the UTC offset of the host's time zone at a given time, in seconds.
-    package static func isOwed(
+    package static func isBackupDue(
         _ settings: [BackupSettings], after last: VolumeRecord.BackupStatus, at now: WallTime,
         offset: @escaping @Sendable (Int64) -> Int64
     ) -> Bool {
@@ -77,13 +77,13 @@ package struct BackupRules {
     }
 
     /// Returns the backup with the newest data of `volume`.
-    package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }
+    package func newest(of volume: String) -> Backup? { rankedBackups(volume).last?.backup }
 
     /// Returns the chosen backup of a volume, or nil if none matches or an ID prefix matches several.
     package func backup(of volume: String, _ choice: Choice) -> Backup? {
         switch choice {
         case .newest: return newest(of: volume)
-        case .time(let seconds): return ranked(volume).last { $0.backup.seconds <= seconds }?.backup
+        case .time(let seconds): return rankedBackups(volume).last { $0.backup.seconds <= seconds }?.backup
         case .round(let seconds):
             let next: Backup? = backups.first {
                 $0.tags.contains(volume) && (0...BackupRules.roundSeconds).contains($0.seconds - seconds)
@@ -113,7 +113,7 @@ package struct BackupRules {
 
     /// Returns the backup of `volume` that was made last.
     package func last(of volume: String) -> Backup? {
-        let all: [(backup: Backup, rank: Rank)] = ranked(volume)
+        let all: [(backup: Backup, rank: Rank)] = rankedBackups(volume)
         let highest: UInt64? = all.map(\.rank.number).max()
         let latest = Set(all.filter { $0.rank.number == highest }.map(\.backup))
         return backups.last(where: latest.contains)
@@ -124,7 +124,7 @@ package struct BackupRules {
         volumes
             + volumes.compactMap { volume in
                 guard let lineage = lineages[volume] else { return nil }
-                let ranks: [Rank] = ranked(volume).map(\.rank)
+                let ranks: [Rank] = rankedBackups(volume).map(\.rank)
                 let (own, top): (Rank?, Rank) = (ranks.last { $0.id == lineage.id }, ranks.last ?? Rank())
                 // A lineage ID that was abandoned and has returned, for example by restoring its copy, has an epoch above both
                 // its own last one and the newest ID's.
@@ -139,13 +139,16 @@ package struct BackupRules {
 
     /// Returns the backups of these volumes that are older than the newest `count`. Backups with another lineage ID, a later
     /// epoch, or additional volumes are retained.
-    package func expired(of volumes: [String], _ lineages: [String: Lineage], keeping count: Int) -> [Backup]
+    package func expiredBackups(of volumes: [String], _ lineages: [String: Lineage], keeping count: Int)
+        -> [Backup]
     {
         var own: [Backup] = backups.filter { Set($0.volumes) == Set(volumes) }
         for (volume, lineage) in lineages.sorted(by: { $0.key < $1.key }) {
             let candidates = Set(own)
-            own = ranked(volume).filter { $0.rank.id == lineage.id && $0.rank.epoch <= lineage.point.epoch }
-                .map(\.backup).filter(candidates.contains)
+            own = rankedBackups(volume).filter {
+                $0.rank.id == lineage.id && $0.rank.epoch <= lineage.point.epoch
+            }
+            .map(\.backup).filter(candidates.contains)
         }
         return own.dropLast(count)
     }
@@ -156,7 +159,7 @@ package struct BackupRules {
 
     /// Returns a volume's backups, with the newest data last. A backup of an earlier release has no lineage tag, and takes the
     /// rank of the backups around it.
-    private func ranked(_ volume: String) -> [(backup: Backup, rank: Rank)] {
+    private func rankedBackups(_ volume: String) -> [(backup: Backup, rank: Rank)] {
         let prefix: String = BackupRules.prefix(volume)
         func rank(_ backup: Backup) -> Rank? {
             let numbers: [UInt64] =

@@ -74,7 +74,7 @@ package enum CopyRules {
 
     /// Returns the volumes of a copy that no service mounts any more, and that have no other copy on this host. Their copy is
     /// retained for as long as their home host has them, as it does after `mesh down`.
-    package static func departedVolumes(
+    package static func unmountedVolumes(
         of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView
     )
         -> [String]

@@ -26,7 +26,7 @@ extension VolumeRecord.BackupStatus {
     /// Returns these backups if they were made at the configured destination with the configured key, and otherwise an empty
     /// record. A host that may not run the service can't compare the location, which is encrypted, and so trusts the home host's
     /// record.
-    package func counting(for settings: BackupSettings) -> VolumeRecord.BackupStatus {
+    package func matching(for settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()
         fresh.location = VolumeRecord.key(of: [settings.repository, settings.usedKeyID])
@@ -40,12 +40,12 @@ extension VolumeGroup {
 
     /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
     func backupTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.counting(for: $0).time } ?? 0
+        backups.first.flatMap { record?.backups.matching(for: $0).time } ?? 0
     }
 
     /// Like `backupTime`, but includes the backups that a previous home host has made.
     func restorableTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.counting(for: $0) }.map { max($0.time, $0.formerTime) } ?? 0
+        backups.first.flatMap { record?.backups.matching(for: $0) }.map { max($0.time, $0.formerTime) } ?? 0
     }
 
     /// Returns the data volumes that are in no backup at the current destination, such as one that was added since the last backup.

@@ -27,11 +27,11 @@ package struct HomeGroup {
     }
 
     /// Returns whether the host satisfies the placement conditions of all members.
-    package func fits(_ host: HostStatus) -> Bool { conditions.allSatisfy(host.meets) }
+    package func meetsConditions(_ host: HostStatus) -> Bool { conditions.allSatisfy(host.meets) }
 
     /// Returns whether the host could become the group's first home host.
     func mayStart(on host: ViewedHost) -> Bool {
-        host.isAlive && host.hostStatus.duty == .open && fits(host.hostStatus)
+        host.isAlive && host.hostStatus.duty == .open && meetsConditions(host.hostStatus)
             && members.allSatisfy(host.mayRun)
             && (host.hostStatus.details.lineages != nil || !hasRedirectedMounts)
     }

@@ -38,7 +38,7 @@ package struct JobSchedule<Key: Hashable> {
     }
 
     /// The earliest time at which a finished job may run again.
-    package func next(after now: MonotonicTime) -> MonotonicTime? {
+    package func nextDueTime(after now: MonotonicTime) -> MonotonicTime? {
         entries.values.filter { !$0.isRunning && $0.due > now }.map(\.due).min()
     }
 

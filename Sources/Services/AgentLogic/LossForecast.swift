@@ -4,7 +4,7 @@
 //
 //   The forecast has no rules of its own. It builds the view that the other hosts would have after missing that host for the
 //   duration of a lease, and runs the code that would then decide: the placer, the lease, the `VolumeController`, and
-//   `Succession` for the command that a user would run.
+//   `ManualFailoverPlan` for the command that a user would run.
 
 import Identity
 import Orders
@@ -73,18 +73,22 @@ package struct LossForecast {
     package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: VolumeView) {
         host = lost.host
         before = view
-        after = view.without(lost.host)
+        after = view.simulatingLoss(lost.host)
         placer = HostPlacer(viewing: after.list, after.hosts.map { ($0.hostStatus, $0.isAlive) })
         if after.hosts.contains(where: \.isAlive) { lines = movedInstances(of: lost) }
-        let units: [VolumeGroup] = groups.flatMap { $0.home == lost.host ? after.units(of: $0) : [$0] }
+        let units: [VolumeGroup] = groups.flatMap {
+            $0.home == lost.host ? after.failoverUnits(of: $0) : [$0]
+        }
         for group in units {
             let isHome: Bool = group.home == host || group.home.isEmpty
-            guard let outcome = isHome ? withoutHome(group) : withoutVoter(group) else { continue }
-            let apart: [String] = isHome ? group.servicesApart(among: units) : []
+            guard let outcome = isHome ? outcomeOfLosingHome(group) : outcomeOfLosingVoter(group) else {
+                continue
+            }
+            let apart: [String] = isHome ? group.servicesRestoredSeparately(among: units) : []
             lines += group.members.filter { isHome || !$0.isStopped }.map { member in
                 var line = Line(workload: member.spec.workload, outcome: outcome, group: group)
                 line.apart = apart + servicesInOtherBackups(than: member, of: group, outcome)
-                line.unmet = LossForecast.shortfall(of: outcome, for: group)
+                line.unmet = LossForecast.unmetProtection(of: outcome, for: group)
                 return line
             }
         }
@@ -98,7 +102,7 @@ package struct LossForecast {
             lines.append(Line(workload: slot.workload, outcome: .endsRun))
         }
         for index in lines.indices { lines[index].needsRegistry = needsRegistry(lines[index], lost) }
-        inheritFromNeeds()
+        propagateToDependents()
         lines.sort { $0.workload < $1.workload }
     }
 
@@ -126,32 +130,32 @@ package struct LossForecast {
 
     // MARK: Volume groups
 
-    private func withoutHome(_ group: VolumeGroup) -> Outcome? {
+    private func outcomeOfLosingHome(_ group: VolumeGroup) -> Outcome? {
         // A stopped service without data loses nothing.
         guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
         if let mount = group.fixedMount { return .waitsForHost(mount) }
         let copies: VolumeCopies = after.copies(of: group.volumes, home: host)
-        guard !group.home.isEmpty else { return withoutCopy(group) }
-        if let successor = takingOver(group) {
-            return blockage(of: group, on: successor)
-                ?? .takesOver(by: successor, age: copies.living(but: host).flatMap(copies.age))
+        guard !group.home.isEmpty else { return outcomeWithoutCopy(group) }
+        if let successor = takeoverHost(group) {
+            return blockedOutcome(of: group, on: successor)
+                ?? .takesOver(by: successor, age: copies.newestOnLiveHost(but: host).flatMap(copies.age))
         }
-        if let succession = try? Succession(of: group, consent: nil, after) {
-            return blockage(of: group, on: succession.home)
+        if let succession = try? ManualFailoverPlan(of: group, consent: nil, after) {
+            return blockedOutcome(of: group, on: succession.home)
                 ?? .waitsForCommand(on: succession.home, age: succession.data.flatMap(copies.age))
         }
         guard !group.volumes.isEmpty else { return .lacksHost(left: 0, obstacle: nil) }
-        guard let older = copies.acceptable(but: host) else { return withoutCopy(group) }
+        guard let older = copies.bestAcceptableCopy(but: host) else { return outcomeWithoutCopy(group) }
         return .waitsForConsent(on: older.host, age: copies.age(of: older), lacking: older.lacking)
     }
 
     /// Returns the host that would take over the group, as the `VolumeController` of an operator host would choose it after its delay.
-    private func takingOver(_ group: VolumeGroup) -> String? {
+    private func takeoverHost(_ group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
             after.hosts.contains(where: { $0.isAlive && names.allSatisfy($0.hostStatus.details.mayDeploy) })
         else { return nil }
-        var (controller, local) = (VolumeController(), VolumeController.Local())
+        var (controller, local) = (VolumeController(), VolumeController.LocalState())
         local.operated = Set(names)
         let start = MonotonicTime(nanoseconds: 0)
         for now in [start, start + .seconds(86_400)] {
@@ -163,18 +167,18 @@ package struct LossForecast {
         return nil
     }
 
-    private func blockage(of group: VolumeGroup, on host: String) -> Outcome? {
+    private func blockedOutcome(of group: VolumeGroup, on host: String) -> Outcome? {
         guard let status = after.status(of: host) else { return nil }
-        if let reason = group.obstacle(on: status) { return .blocked(on: host, reason: reason) }
+        if let reason = group.startFailureReason(on: status) { return .blocked(on: host, reason: reason) }
         if !group.volumes.isEmpty, status.details.pressure == HostPressure(.disk, isAcute: true) {
             return .blocked(on: host, reason: "its disk is full or nearly full")
         }
         let names: [WorkloadName] = group.members.map(\.spec.workload)
-        return group.fits(status) && placer.hasRoom(on: status, for: names)
+        return group.meetsConditions(status) && placer.hasRoom(on: status, for: names)
             ? nil : .blocked(on: host, reason: nil)
     }
 
-    private func withoutCopy(_ group: VolumeGroup) -> Outcome {
+    private func outcomeWithoutCopy(_ group: VolumeGroup) -> Outcome {
         guard let settings = group.backups.first,
             settings.host != host, let details = before.status(of: host)?.details,
             let time = (group.volumes.prefix(1) + group.dataVolumes).map({
@@ -199,7 +203,7 @@ package struct LossForecast {
         return group.workloads.filter { !group.part(with: member.spec.volumes[0]).workloads.contains($0) }
     }
 
-    private func withoutVoter(_ group: VolumeGroup) -> Outcome? {
+    private func outcomeOfLosingVoter(_ group: VolumeGroup) -> Outcome? {
         guard group.takesOver else { return nil }
         let isLost: Bool = group.members.contains { member in
             after.list.lease(of: member.spec.workload, after.hosts)?.verdict == .noMajority
@@ -208,7 +212,7 @@ package struct LossForecast {
         return isLost ? .losesLease : nil
     }
 
-    private static func shortfall(of outcome: Outcome, for group: VolumeGroup) -> Protection? {
+    private static func unmetProtection(of outcome: Outcome, for group: VolumeGroup) -> Protection? {
         let isWanted: Bool = !group.members.allSatisfy(\.isStopped)
         return switch outcome {
         case .takesOver: nil
@@ -236,7 +240,7 @@ package struct LossForecast {
     }
 
     /// Marks a service as down if any of its direct or transitive dependencies is down.
-    private mutating func inheritFromNeeds() {
+    private mutating func propagateToDependents() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
         var rest: [PlacedWorkloadList.PlacedWorkload] = before.list.works.filter {
             $0.shouldRun && !$0.needs.isEmpty

@@ -64,7 +64,7 @@ package struct MoveController {
     /// Returns the next step, or nil once the move is complete. Call this after the previous step has succeeded.
     ///
     /// - Parameter groups: the groups according to the current orders.
-    package mutating func next(_ groups: [VolumeGroup], _ view: VolumeView, at now: MonotonicTime)
+    package mutating func nextStep(_ groups: [VolumeGroup], _ view: VolumeView, at now: MonotonicTime)
         throws(Failure) -> Step?
     {
         let isInPlace: Bool = target == group.home
@@ -109,7 +109,7 @@ package struct MoveController {
 
     private mutating func hasEnded(_ view: VolumeView, at now: MonotonicTime) throws(Failure) -> Bool {
         guard let home = view.status(of: group.home) else { throw .silentHome }
-        if group.claims(on: home).isEmpty { return true }
+        if group.assignments(on: home).isEmpty { return true }
         guard view.isAlive(group.home) else { throw .silentHome }
         let timeout: MonotonicTime.Duration = group.members.map(\.spec.stopTimeout).max() ?? .seconds(0)
         let deadline: MonotonicTime = endsBy ?? now + timeout + MoveController.endingDuration
@@ -137,11 +137,11 @@ extension VolumeGroup {
                 !$0.isStopped && $0.spec.placement.budget?.maximumUnavailable(of: 1) == 0
             })
         else { return nil }
-        return candidates(among: view.hosts).filter { view.status(of: $0)?.duty == .open }
+        return copyCandidates(among: view.hosts).filter { view.status(of: $0)?.duty == .open }
     }
 
     /// Returns whether `host` is the origin of a bind mount whose data isn't currently at its original path.
-    package func isReturn(to host: HostStatus) -> Bool {
+    package func isReturnToOrigin(to host: HostStatus) -> Bool {
         mounts.contains { mount in
             mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
                 && (home != host.host

@@ -23,7 +23,7 @@ package struct ProjectGroups {
         let readable: [WorkloadSpec] = specs.filter { !sealed.contains($0.workload.namespace) }
         var keys: [WorkloadName: String] = [:]
         for spec in readable { keys[spec.workload] = "" }
-        for (key, members) in joinable(readable) {
+        for (key, members) in joinableGroups(readable) {
             for spec in members { keys[spec.workload] = key }
         }
         return keys
@@ -31,14 +31,14 @@ package struct ProjectGroups {
 
     /// Returns the workloads whose group key also appears in an order with a different home host. Each service has its own order,
     /// so a change of the home host may have reached only some of them. An agent then completes that change, or removes the key.
-    package static func changingHome(among specs: [WorkloadSpec]) -> [WorkloadSpec] {
+    package static func specsWithDividedHome(among specs: [WorkloadSpec]) -> [WorkloadSpec] {
         let keyed: [WorkloadSpec] = specs.filter { !$0.placement.data.group.isEmpty }
         return Dictionary(grouping: keyed) { [$0.workload.namespace, $0.placement.data.group] }.values
             .filter { Set($0.map(\.placement.home)).count > 1 }.joined().sorted { $0.workload < $1.workload }
     }
 
     /// Returns the largest sets of services with the same home host that can be grouped without losing a host for their copies.
-    package func joinable(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
+    package func joinableGroups(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
         guard specs.contains(where: \.placement.data.isProtected),
             hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.projectsGeneration })
         else { return [] }
@@ -46,7 +46,7 @@ package struct ProjectGroups {
             VolumeGroup.Member(spec: $0, isStopped: false, turn: 0)
         }
         let parts: [VolumeGroup] = VolumeGroup.parts(of: members).filter {
-            $0.isOfProject && $0.fixedMount == nil
+            $0.sharesProjectSnapshots && $0.fixedMount == nil
         }
         var found: [(key: String, members: [WorkloadSpec])] = []
         for (_, project) in Dictionary(grouping: parts, by: \.project).sorted(by: { $0.key < $1.key }) {
@@ -82,7 +82,7 @@ package struct ProjectGroups {
     private func largestSet(of parts: [VolumeGroup]) -> [VolumeGroup] {
         let allowed: [Set<String>] = parts.map { part in
             let able: [ViewedHost] = hosts.filter {
-                part.fits($0.hostStatus) && part.members.map(\.spec.workload).allSatisfy($0.mayRun)
+                part.meetsConditions($0.hostStatus) && part.members.map(\.spec.workload).allSatisfy($0.mayRun)
             }
             return Set(able.map(\.hostStatus.host))
         }
@@ -109,23 +109,25 @@ extension VolumeGroup {
     }
 
     /// Whether the group's data has copies or backups, and should be restored to the same point in time as the rest of its project.
-    var isOfProject: Bool {
+    var sharesProjectSnapshots: Bool {
         members.contains { $0.spec.placement.data.isProtected } && !dataVolumes.isEmpty
-            && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isMemberOfSet }
+            && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isStatefulSetMember }
     }
 
     /// Returns the other services of the project whose data may be restored to a different point in time.
-    package func servicesApart(among groups: [VolumeGroup]) -> [String] {
-        guard isOfProject else { return [] }
-        return groups.filter { $0.project == project && $0.workloads != workloads && $0.isOfProject }
-            .flatMap(\.workloads).sorted()
+    package func servicesRestoredSeparately(among groups: [VolumeGroup]) -> [String] {
+        guard sharesProjectSnapshots else { return [] }
+        return groups.filter {
+            $0.project == project && $0.workloads != workloads && $0.sharesProjectSnapshots
+        }
+        .flatMap(\.workloads).sorted()
     }
 }
 
 extension WorkloadSpec {
     /// Whether the workload looks like a member of a StatefulSet. Such members replicate their data themselves, and belong on
     /// different hosts.
-    fileprivate var isMemberOfSet: Bool {
+    fileprivate var isStatefulSetMember: Bool {
         let words: [Substring] = workload.name.split(separator: "-")
         return networks.isEmpty && words.count > 1 && words[words.count - 1].allSatisfy(\.isNumber)
     }
@@ -134,7 +136,7 @@ extension WorkloadSpec {
 extension VolumeView {
     /// Returns the units in which a group fails over when its home host or that host's data is lost. Until one copy holds all of
     /// the project's data, each part uses its own copy.
-    package func units(of group: VolumeGroup) -> [VolumeGroup] {
+    package func failoverUnits(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
         let atHome: [String: LineageRecord] = status(of: group.home)?.details.lineages ?? [:]
         guard !isAlive(group.home) || group.volumes.contains(where: { atHome[$0]?.hold != nil }) else {

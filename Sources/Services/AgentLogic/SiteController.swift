@@ -17,12 +17,13 @@ package struct SiteController {
     package init() {}
 
     /// Discards the cached check results, because another build of the server may judge differently.
-    package mutating func forgetChecks() { (refusals, accepted) = ([:], []) }
+    package mutating func clearCheckCache() { (refusals, accepted) = ([:], []) }
 
     /// Returns the plan without the routes that the server rejects.
     ///
     /// - Parameter refusal: returns the server's reason for rejecting a plan, or nil if it would accept it.
-    package mutating func admitted(_ plan: SitePlan, refusal: (SitePlan) -> String?) -> SitePlan {
+    package mutating func removingRejectedRoutes(_ plan: SitePlan, refusal: (SitePlan) -> String?) -> SitePlan
+    {
         let ids = Set(plan.routes.map(\.id))
         accepted.formIntersection(ids)
         refusals = refusals.filter { ids.contains($0.key) }
@@ -30,14 +31,14 @@ package struct SiteController {
         if !new.isEmpty, let reason = refusal(SitePlan(new)) {
             // Blame the routes only if an empty plan passes, because a check that always fails, as on a full disk, says nothing
             // about them.
-            if refusal(SitePlan([])) == nil { blame(new[...], for: reason, refusal) }
+            if refusal(SitePlan([])) == nil { bisectRejectedRoutes(new[...], for: reason, refusal) }
         } else {
             accepted.formUnion(new.map(\.id))
         }
         return plan.without(Set(refusals.keys))
     }
 
-    private mutating func blame(
+    private mutating func bisectRejectedRoutes(
         _ routes: ArraySlice<SitePlan.Route>, for reason: String, _ refusal: (SitePlan) -> String?
     ) {
         guard routes.count > 1 else {
@@ -46,7 +47,7 @@ package struct SiteController {
         }
         for half in [routes.prefix(routes.count / 2), routes.dropFirst(routes.count / 2)] {
             if let reason = refusal(SitePlan(Array(half))) {
-                blame(half, for: reason, refusal)
+                bisectRejectedRoutes(half, for: reason, refusal)
             } else {
                 accepted.formUnion(half.map(\.id))
             }

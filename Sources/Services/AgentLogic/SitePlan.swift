@@ -39,7 +39,7 @@ package struct SitePlan {
 
         /// The route split by the claim time of its names. A name's time is that of its newest claim, because a change of ports
         /// is a new claim.
-        fileprivate var byAge: [(time: UInt64, route: Route)] {
+        fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { time(of: .sitePort($0)) }.max() ?? 0
             return Dictionary(grouping: site.names) { max(ports, time(of: site.claim(as: $0))) }.map {
                 time, names in
@@ -51,15 +51,15 @@ package struct SitePlan {
 
         package var call: WorkloadConfiguration.Call { .init(target: workload, port: site.port ?? 80) }
         package var login: WorkloadConfiguration.Call? { site.loginCall(in: workload.namespace) }
-        package var isPlain: Bool { site.authority == "none" }
+        package var isPlainHTTP: Bool { site.authority == "none" }
 
         /// The host ports at which the route is served.
         package var ports: [ServicePort] { site.ports }
 
         package func address(of name: String) -> String {
-            let port = isPlain ? site.httpPort : site.httpsPort
-            return (isPlain ? "http://" : "https://") + name
-                + (port == (isPlain ? 80 : 443) ? "" : ":\(port)") + site.path
+            let port = isPlainHTTP ? site.httpPort : site.httpsPort
+            return (isPlainHTTP ? "http://" : "https://") + name
+                + (port == (isPlainHTTP ? 80 : 443) ? "" : ":\(port)") + site.path
         }
     }
 
@@ -92,14 +92,15 @@ package struct SitePlan {
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.Call> = []
         // The older claim wins. Claims of equal age stay in their original order.
-        let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(\.byAge)
+        let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(
+            \.splitByClaimTime)
         for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
             let wanted =
-                [(route.site.httpPort, false)] + (route.isPlain ? [] : [(route.site.httpsPort, true)])
+                [(route.site.httpPort, false)] + (route.isPlainHTTP ? [] : [(route.site.httpsPort, true)])
             if let (port, _) = wanted.first(where: { uses[$0]?.isSecure == !$1 }),
                 let other = uses[port]?.workload
             {
-                refuse(
+                recordConflict(
                     route, other, "port \(port) would serve both HTTP and HTTPS",
                     fix: "change http: or https:")
                 continue
@@ -107,7 +108,7 @@ package struct SitePlan {
             let own = [route.call, route.login].compactMap { $0 }
             guard calls.count + own.count(where: { !calls.contains($0) }) <= Limits.configurationListMaximum
             else {
-                refuse(
+                recordConflict(
                     route, route.workload, "too many site backends: \(calls.count) ports",
                     fix: "remove some sites")
                 continue
@@ -119,7 +120,7 @@ package struct SitePlan {
             for name in route.site.names { byName[name, default: []].append(route) }
             if !route.site.names.isEmpty { routes.append(route) }
         }
-        closures = all.filter(\.site.hasAccessControl).compactMap(closure)
+        closures = all.filter(\.site.hasAccessControl).compactMap(forbiddenRoute)
     }
 
     /// Returns the plan without the routes that have these IDs. Their addresses stay reserved, and those with access restrictions
@@ -133,13 +134,13 @@ package struct SitePlan {
             for name in route.site.names { plan.byName[name, default: []].append(route) }
         }
         plan.closures += routes.filter { ids.contains($0.id) && $0.site.hasAccessControl }.compactMap(
-            plan.closure)
+            plan.forbiddenRoute)
         return plan
     }
 
     /// Returns a route that responds with 403 for those names of `route` that it doesn't serve, except where another workload
     /// serves exactly the same address.
-    private func closure(of route: Route) -> Route? {
+    private func forbiddenRoute(of route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
@@ -154,13 +155,13 @@ package struct SitePlan {
     private mutating func admits(_ route: Route, as name: String) -> Bool {
         for other in byName[name] ?? [] {
             if other.site.claim(as: name) == route.site.claim(as: name) {
-                refuse(
+                recordConflict(
                     route, other.workload, "\(name)\(route.site.path) is already a site of \(other.workload)",
                     fix: "choose another name or path, or remove the site from that workload")
                 return false
             }
             if other.ports != route.ports || other.site.issuer(of: name) != route.site.issuer(of: name) {
-                refuse(
+                recordConflict(
                     route, other.workload,
                     "\(other.workload) serves \(name) with different ports or a different authority",
                     fix: "use the same http, https, authority and certificate for all paths of a name")
@@ -170,7 +171,7 @@ package struct SitePlan {
         return true
     }
 
-    private mutating func refuse(_ route: Route, _ other: WorkloadName, _ what: String, fix: String) {
+    private mutating func recordConflict(_ route: Route, _ other: WorkloadName, _ what: String, fix: String) {
         conflicts.append(
             Conflict(
                 workload: route.workload, site: route.site, other: other,
@@ -183,7 +184,7 @@ package struct SitePlan {
     }
 
     /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.
-    package func subject(of name: String) -> String {
+    package func certificateSubject(of name: String) -> String {
         let wildcard = "*" + name.drop { $0 != "." }
         return byName[wildcard] != nil && issuer(of: wildcard) == issuer(of: name) ? wildcard : name
     }
@@ -191,11 +192,13 @@ package struct SitePlan {
     /// The names that need a certificate from an ACME authority.
     package var acmeNames: [String] {
         byName.keys.filter { name in
-            if case .acme = issuer(of: name) { subject(of: name) == name } else { false }
+            if case .acme = issuer(of: name) { certificateSubject(of: name) == name } else { false }
         }.sorted()
     }
 
-    package var securePorts: [UInt16] { Set(routes.filter { !$0.isPlain }.map(\.site.httpsPort)).sorted() }
+    package var securePorts: [UInt16] {
+        Set(routes.filter { !$0.isPlainHTTP }.map(\.site.httpsPort)).sorted()
+    }
 
     package var ownAuthorityNames: [String] { byName.keys.filter { issuer(of: $0) == .own }.sorted() }
 

@@ -66,7 +66,7 @@ package struct StaleDirectory {
 
 /// A bind mount whose data isn't in the user's directory on this host, because the data has moved away or the directory is in
 /// another checkout.
-package struct MovedBind: Hashable, Sendable {
+package struct RelocatedBindMount: Hashable, Sendable {
     /// The changes that the user has made to the directory since the data moved.
     package struct Edits: Hashable, Sendable {
         /// The edited files, relative to the directory.

@@ -51,7 +51,7 @@ package struct UpgradeController<Failure: Error> {
         case failed(Failure)
     }
 
-    package enum End {
+    package enum UpgradeResult {
         case upgraded(leadersLeft: Int)
         case unchanged(Failure)
         case wentBack(Failure)
@@ -65,7 +65,7 @@ package struct UpgradeController<Failure: Error> {
     private let takesLeaders: Bool
     private var steps: [Step] = [.keepFormer]
     /// The result of the upgrade if no further step fails.
-    package private(set) var end = End.upgraded(leadersLeft: 0)
+    package private(set) var end = UpgradeResult.upgraded(leadersLeft: 0)
 
     /// - Parameter running: the daemons that were running before the upgrade, and so must run after it.
     package init(source: Source, running: Set<Daemon>, takesLeaders: Bool) {
@@ -81,7 +81,7 @@ package struct UpgradeController<Failure: Error> {
     /// The current step; nil once the upgrade is over.
     package var step: Step? { steps.first }
 
-    package var isGoingBack: Bool {
+    package var isRollingBack: Bool {
         switch end {
         case .upgraded, .unchanged: false
         case .wentBack, .stuck: true
@@ -89,7 +89,7 @@ package struct UpgradeController<Failure: Error> {
     }
 
     /// Records the outcome of the current step, and advances to the next.
-    package mutating func take(_ outcome: Outcome) {
+    package mutating func recordOutcome(_ outcome: Outcome) {
         guard let step else { return }
         steps.removeFirst()
         switch outcome {
@@ -100,8 +100,8 @@ package struct UpgradeController<Failure: Error> {
     }
 
     private mutating func replacements(_ survey: Survey) -> [Step] {
-        let due: [Int] = survey.leads.indices.filter { takesLeaders || isGoingBack || !survey.leads[$0] }
-        if !isGoingBack { end = .upgraded(leadersLeft: survey.leads.count - due.count) }
+        let due: [Int] = survey.leads.indices.filter { takesLeaders || isRollingBack || !survey.leads[$0] }
+        if !isRollingBack { end = .upgraded(leadersLeft: survey.leads.count - due.count) }
         let restarts = { (daemon: Daemon) -> [Step] in
             survey.outdated.contains(daemon) ? [.restart(daemon)] : []
         }

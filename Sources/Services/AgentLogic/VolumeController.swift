@@ -17,7 +17,7 @@ package struct VolumeJob: Hashable, Sendable {
         /// The lease has expired: the host with the newest data adopts its copy, and a new order makes it the home host.
         case takeOver(by: String)
         /// Rewrite the order to name `home`, because its epoch is older than that host's data or than the voters' promise, or
-        /// because of `RivalHomes`.
+        /// because of `HomeConflictResolver`.
         case repair(home: String)
         /// Give these members new group keys (`ProjectGroups`).
         case regroup([WorkloadName: String])
@@ -74,7 +74,7 @@ package struct VolumeJob: Hashable, Sendable {
 
 package struct VolumeController {
     /// The state of this host's disk and processes, which is more recent than its published status.
-    package struct Local {
+    package struct LocalState {
         package var records: [VolumeRecord] = []
         package var lineages: [String: LineageRecord] = [:]
         /// The volumes whose directories exist.
@@ -121,7 +121,7 @@ package struct VolumeController {
     ///
     /// - Parameter view: nil if this host isn't in a domain, or hasn't received its state yet.
     package mutating func decide(
-        _ groups: [VolumeGroup], _ view: VolumeView?, _ local: Local, at now: MonotonicTime
+        _ groups: [VolumeGroup], _ view: VolumeView?, _ local: LocalState, at now: MonotonicTime
     )
         -> [VolumeJob]
     {
@@ -132,7 +132,7 @@ package struct VolumeController {
         let shared: [WorkloadSpec] = groups.filter { !$0.home.isEmpty }.flatMap(\.members).map(\.spec)
         let keys: [WorkloadName: String] =
             local.operated.isEmpty ? [:] : ProjectGroups(among: view?.hosts ?? []).keys(of: shared)
-        let rivals: RivalHomes? = view.map { RivalHomes(among: groups, $0) }
+        let rivals: HomeConflictResolver? = view.map { HomeConflictResolver(among: groups, $0) }
         for group in groups {
             let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
             let isHeld: Bool = group.volumes.contains { local.lineages[$0]?.hold != nil }
@@ -151,7 +151,7 @@ package struct VolumeController {
                 let job = VolumeJob(kind, group)
                 let since: MonotonicTime = before[job] ?? now
                 dueSince[job] = since
-                if now - since >= VolumeController.turn(for: kind, view) { jobs.append(job) }
+                if now - since >= VolumeController.staggerDelay(for: kind, view) { jobs.append(job) }
             }
             if isHome, !isHeld, VolumeController.awaitsFirstStart(group, local) {
                 let job = VolumeJob(.examine, group)
@@ -159,12 +159,12 @@ package struct VolumeController {
                 dueSince[job] = since
                 if now - since < VolumeController.firstStartDuration { continue }
             }
-            guard isHome || !rivals.isUndecided(group) else { continue }
+            guard isHome || !rivals.isAwaitingMerge(group) else { continue }
             let kinds: [VolumeJob.Kind] =
                 isHome
                 ? VolumeController.jobs(atHomeOf: group, view, local, isHeld: isHeld)
                 : VolumeController.jobs(awayFromHomeOf: group, view, local)
-                    + VolumeController.abandonment(in: group, view, local)
+                    + VolumeController.abandonedRestoreJobs(in: group, view, local)
             jobs += kinds.map { VolumeJob($0, group) }
         }
         return jobs
@@ -173,18 +173,20 @@ package struct VolumeController {
     // MARK: Changing the home host
 
     private static func homeChange(
-        of group: VolumeGroup, among groups: [VolumeGroup], _ rivals: RivalHomes, _ view: VolumeView
+        of group: VolumeGroup, among groups: [VolumeGroup], _ rivals: HomeConflictResolver, _ view: VolumeView
     )
         -> VolumeJob.Kind?
     {
-        if let rest = groups.first(where: { hasLeft($0, group, view) }) { return .repair(home: rest.home) }
+        if let rest = groups.first(where: { hasMovedAway($0, group, view) }) {
+            return .repair(home: rest.home)
+        }
         guard group.takesOver else {
             return group.hostWithLaterData(among: view.hosts).map { .repair(home: $0) }
         }
         let verdicts = group.members.compactMap { view.list.lease(of: $0.spec.workload, view.hosts)?.verdict }
         for case .stale(let home) in verdicts { return .repair(home: rivals.commonHome(of: group) ?? home) }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
-        return view.successor(of: group).map { .takeOver(by: $0.host) }
+        return view.failoverCopy(of: group).map { .takeOver(by: $0.host) }
     }
 
     private static func regrouping(of group: VolumeGroup, by keys: [WorkloadName: String], _ view: VolumeView)
@@ -200,7 +202,7 @@ package struct VolumeController {
 
     /// Returns whether the services of `rest` have moved to another host with the group's volumes. Each service has its own
     /// order, so a change of the home host may be interrupted between two of them, or be partly undone by a stale order.
-    private static func hasLeft(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
+    private static func hasMovedAway(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
         guard rest.home != group.home, rest.epoch > group.epoch, view.isAlive(rest.home),
             let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
             let here = view.status(of: group.home), let lineages = here.details.lineages
@@ -224,7 +226,7 @@ package struct VolumeController {
     }
 
     /// Returns how long a change must be due before this host makes it. Operator hosts act one after another.
-    private static func turn(for kind: VolumeJob.Kind, _ view: VolumeView) -> MonotonicTime.Duration {
+    private static func staggerDelay(for kind: VolumeJob.Kind, _ view: VolumeView) -> MonotonicTime.Duration {
         var operators: [String] = view.hosts.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }
             .map(\.hostStatus.host)
         if case .takeOver(let successor) = kind {
@@ -241,13 +243,15 @@ package struct VolumeController {
 
     // MARK: Jobs on the home host
 
-    private static func awaitsFirstStart(_ group: VolumeGroup, _ local: Local) -> Bool {
+    private static func awaitsFirstStart(_ group: VolumeGroup, _ local: LocalState) -> Bool {
         group.members.contains { member in
             !member.isStopped && member.spec.volumes.contains { local.lineages[$0]?.chosenOver != nil }
         }
     }
 
-    private static func jobs(atHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local, isHeld: Bool)
+    private static func jobs(
+        atHomeOf group: VolumeGroup, _ view: VolumeView, _ local: LocalState, isHeld: Bool
+    )
         -> [VolumeJob.Kind]
     {
         let here: [String] = group.volumes.filter(local.present.contains)
@@ -261,7 +265,8 @@ package struct VolumeController {
         var jobs: [VolumeJob.Kind] = isUnexamined ? [.examine] : []
         guard group.copies > 1 else {
             let isLeft: Bool =
-                local.staleSnapshots.contains(group.volumes) || !view.surplus(of: group, besides: []).isEmpty
+                local.staleSnapshots.contains(group.volumes)
+                || !view.hostsWithStaleCopies(of: group, besides: []).isEmpty
             return jobs + (isLeft ? [.dropCopies] : [])
         }
         if let server = local.servers[group.volumes] {
@@ -269,15 +274,17 @@ package struct VolumeController {
         }
         // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
         let isCopied: Bool = view.hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
-        guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else {
+        guard isCopied || !group.assignments(on: own).contains(where: { $0.standing == .starting }) else {
             return jobs
         }
-        return jobs + [.renewCopies(count: group.copies, among: group.candidates(among: view.hosts).sorted())]
+        return jobs + [
+            .renewCopies(count: group.copies, among: group.copyCandidates(among: view.hosts).sorted())
+        ]
     }
 
     // MARK: Jobs on a previous home host
 
-    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local)
+    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: VolumeView, _ local: LocalState)
         -> [VolumeJob.Kind]
     {
         let volumes: [String] = formerVolumes(of: group, local)
@@ -286,7 +293,7 @@ package struct VolumeController {
             volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
         // Retain the volumes until the lease's voters accept the order, because its repair may make this host the home again.
-        guard RivalHomes.areLeasesSound(of: [group], view) else { return [] }
+        guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
         // After a move, retain the volumes as the second copy until a newer copy exists.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
@@ -296,7 +303,8 @@ package struct VolumeController {
 
     /// Returns a job that sets aside data from a restore that was interrupted before its order was sent. That data would
     /// otherwise outrank the copies at the next failover.
-    private static func abandonment(in group: VolumeGroup, _ view: VolumeView, _ local: Local) -> [VolumeJob
+    private static func abandonedRestoreJobs(in group: VolumeGroup, _ view: VolumeView, _ local: LocalState)
+        -> [VolumeJob
         .Kind]
     {
         guard view.isAlive(group.home), let home = view.status(of: group.home) else { return [] }
@@ -306,7 +314,7 @@ package struct VolumeController {
                 let used = home.details.lineages?[volume], used.hold == nil,
                 used.lineage.map({ $0.id != id }) == true,
                 case let part = group.part(with: volume), !part.members.contains(where: \.isStopped),
-                part.claims(on: home).contains(where: { $0.standing == .ready })
+                part.assignments(on: home).contains(where: { $0.standing == .ready })
             else { continue }
             restored[volume] = id
         }
@@ -314,7 +322,7 @@ package struct VolumeController {
     }
 
     /// Returns this host's volumes from an earlier epoch than the group's, including those whose volume record was lost with its disk.
-    package static func formerVolumes(of group: VolumeGroup, _ local: Local) -> [String] {
+    package static func formerVolumes(of group: VolumeGroup, _ local: LocalState) -> [String] {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {
                 return max(epoch, local.lineages[volume]?.epochSupersededByRestore ?? 0) < group.epoch

@@ -10,7 +10,7 @@ import Workloads
 
 package struct VolumeCopies {
     package struct Copy: Equatable, Sendable {
-        package enum Standing {
+        package enum HostAvailability {
             case here
             /// The host isn't responding.
             case silent
@@ -19,7 +19,7 @@ package struct VolumeCopies {
         }
 
         package let host: String
-        package let standing: Standing
+        package let standing: HostAvailability
         /// When the data was last in use, in seconds since 1970; nil if that is unknown.
         package let usedAt: Int?
         /// The data's epoch; nil for a volume that no order has claimed, such as a restored one, which is ranked by its time alone.
@@ -49,7 +49,7 @@ package struct VolumeCopies {
         of volumes: [String], users: Set<WorkloadName>, on hosts: [ViewedHost], former: [HostStatus],
         seen: [String: Int], home: String, now: Int
     ) {
-        func copy(_ hostStatus: HostStatus, _ standing: Copy.Standing) -> Copy? {
+        func copy(_ hostStatus: HostStatus, _ standing: Copy.HostAvailability) -> Copy? {
             let here = volumes.filter(hostStatus.volumes.contains)
             guard !here.isEmpty else { return nil }
             var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
@@ -78,7 +78,7 @@ package struct VolumeCopies {
             }
             return copy.isAdopted && isUnfinished ? nil : copy
         }
-        let hostStatuses: [(HostStatus, Copy.Standing)] =
+        let hostStatuses: [(HostStatus, Copy.HostAvailability)] =
             hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
         let needed = volumes.filter { volume in
             hostStatuses.contains { $0.0.details.record(of: volume) != nil }
@@ -156,20 +156,22 @@ package struct VolumeCopies {
     }
 
     /// Returns the newest data on a live host other than `host`.
-    package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
+    package func newestOnLiveHost(but host: String) -> Copy? {
+        all.first { $0.standing == .here && $0.host != host }
+    }
 
     /// Returns whether a host other than `host` has data that a restore or a failover has prepared for these volumes' next start.
     package func isRestored(besides host: String) -> Bool { all.contains { $0.isAdopted && $0.host != host } }
 
     /// Returns the data that a user may accept instead of that on `host`: the newest complete copy, or else one that lacks a volume.
-    package func acceptable(but host: String) -> Copy? {
-        living(but: host) ?? partial.first { $0.standing == .here && $0.host != host }
+    package func bestAcceptableCopy(but host: String) -> Copy? {
+        newestOnLiveHost(but: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }
 
     /// Returns the data with which the workload starts, without further confirmation, once a user has declared its home host
     /// lost: the newest data overall, or the newest of the copies that its config requests.
     package func successor(of home: String, isCopied: Bool) -> Copy? {
-        guard let copy = living(but: home), copy.lacking.isEmpty else { return nil }
+        guard let copy = newestOnLiveHost(but: home), copy.lacking.isEmpty else { return nil }
         let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)
         let isNewest = all.first { $0.host != home || !isAskedFor } == copy
         return isNewest ? copy : nil
@@ -177,7 +179,7 @@ package struct VolumeCopies {
 
     package func age(of copy: Copy) -> Int? { (copy.copiedAt ?? copy.usedAt).map { max(0, now - $0) } }
 
-    package func isAccepted(_ copy: Copy, by consent: Succession.Consent?) -> Bool {
+    package func isAccepted(_ copy: Copy, by consent: ManualFailoverPlan.Consent?) -> Bool {
         guard case .older(let seconds)? = consent else { return false }
         return age(of: copy).map { $0 <= seconds ?? -1 } ?? (seconds == nil)
     }

@@ -5,7 +5,7 @@ import Placement
 
 package struct VolumeGate {
     /// The observed state of a volume's directory.
-    package struct Sighting: Hashable, Sendable {
+    package struct DirectoryState: Hashable, Sendable {
         package var marker: VolumeMarker?
         package var isEmpty: Bool
         /// The disks that are mounted inside the volume. See `LineageRecord.disks`.
@@ -21,9 +21,9 @@ package struct VolumeGate {
     package static let disksMaximum = 16
 
     /// The state of the volume's directory; nil if the directory is missing.
-    package var sighting: Sighting?
+    package var sighting: DirectoryState?
     /// The volume's copies, and its directories on other hosts.
-    package var others: [VolumeInstance] = []
+    package var others: [VolumeReplica] = []
     /// Whether a program is using the directory, or has just exited. If so, the program may continue, and other hosts retain the
     /// data that the directory lacks.
     package var isInUse = false
@@ -34,7 +34,7 @@ package struct VolumeGate {
     /// The epoch of the order that makes this host the volume's home; nil if no such order is known.
     package var epoch: UInt64?
 
-    package init(sighting: Sighting?) { self.sighting = sighting }
+    package init(sighting: DirectoryState?) { self.sighting = sighting }
 
     /// Checks the directory against its stored record.
     ///
@@ -43,8 +43,8 @@ package struct VolumeGate {
     ///   first be written to the directory.
     package func examine(_ stored: LineageRecord?, nonce: UInt64) -> LineageRecord {
         var record: LineageRecord = stored ?? LineageRecord()
-        record.hold = record.lineage == nil ? identify(&record, nonce: nonce) : recognize(&record)
-        if record.hold == nil, !isInUse { record.hold = rival(of: record) }
+        record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
+        if record.hold == nil, !isInUse { record.hold = holdForNewerData(of: record) }
         guard record.hold == nil else {
             var held: LineageRecord = stored ?? LineageRecord()
             held.hold = record.hold
@@ -69,7 +69,7 @@ package struct VolumeGate {
 
     /// Assigns a lineage to a volume without a record: a new one, one of an earlier release, or one whose record was lost.
     /// Returns a hold if its data seems to be missing.
-    private func identify(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.StartBlocker? {
+    private func assignLineage(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.StartBlocker? {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = Lineage(id: marker.id, point: marker.point)
             record.marked = marker.point
@@ -81,11 +81,11 @@ package struct VolumeGate {
                 ? nil : .init(.missing, host: others.first?.host ?? "")
         }
         guard sighting.isEmpty, !isInUse else { return nil }
-        let filled: VolumeInstance? = others.first(where: \.isFilledCopy)
+        let filled: VolumeReplica? = others.first(where: \.isFilledCopy)
         return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
     }
 
-    private func recognize(_ record: inout LineageRecord) -> LineageRecord.StartBlocker? {
+    private func verifyMarker(_ record: inout LineageRecord) -> LineageRecord.StartBlocker? {
         let holder: String = others.first(where: \.isCopy)?.host ?? ""
         guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
         if let marked = record.marked, let lineage = record.lineage {
@@ -106,12 +106,12 @@ package struct VolumeGate {
     }
 
     /// Returns a hold if another copy of the volume has writes that this directory lacks, unless that copy was explicitly overruled.
-    private func rival(of record: LineageRecord) -> LineageRecord.StartBlocker? {
+    private func holdForNewerData(of record: LineageRecord) -> LineageRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {
             guard let lineage = other.lineage, !own.descends(from: lineage),
                 record.chosenOver.map({ lineage.point.epoch > $0 }) ?? true,
-                !(other.isOfOtherHome && hasWon(record, against: lineage))
+                !(other.isOfOtherHome && hasWonHomeConflict(record, against: lineage))
             else { continue }
             if lineage.id == own.id {
                 if !lineage.point.isLower(than: own.point) { return .init(.behind, host: other.host) }
@@ -126,8 +126,8 @@ package struct VolumeGate {
     }
 
     /// Returns whether both sides of a partition have chosen a home host for the same epoch, and the order names this host. See
-    /// `RivalHomes`.
-    private func hasWon(_ record: LineageRecord, against other: Lineage) -> Bool {
+    /// `HomeConflictResolver`.
+    private func hasWonHomeConflict(_ record: LineageRecord, against other: Lineage) -> Bool {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
         // An adopted copy of the same lineage can't win before it is used, because it is only an older state of the other home
         // host's data.

@@ -80,35 +80,36 @@ package struct VolumeGroup {
     }
 
     /// Returns whether the host satisfies the placement conditions of all members.
-    package func fits(_ host: HostStatus) -> Bool {
+    package func meetsConditions(_ host: HostStatus) -> Bool {
         members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meets) }
     }
 
     /// Returns whether the host's release supports storing the group's data.
-    package func isUnderstood(by host: HostStatus) -> Bool {
+    package func isSupported(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isBackedByImplicitVolume))
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
     }
 
     /// Returns the reason that `host` reports for being unable to start a member, or nil if it reports none.
-    package func obstacle(on host: HostStatus) -> String? {
+    package func startFailureReason(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
             ?? host.details.copies(of: volumes).map(\.trouble).first { !$0.isEmpty }
     }
 
-    package func claims(on host: HostStatus) -> [HostStatus.Assignment] {
+    package func assignments(on host: HostStatus) -> [HostStatus.Assignment] {
         host.assignments.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(
             \.value)
     }
 
     /// Returns the hosts that could store a copy, best first: those that have one, then those with the fewest instances. With
     /// takeover, hosts that can start the group come before those that can't.
-    package func candidates(among hosts: [ViewedHost]) -> [String] {
+    package func copyCandidates(among hosts: [ViewedHost]) -> [String] {
         let volumes = volumes
         func hasCopy(_ hostStatus: HostStatus) -> Bool { !hostStatus.details.copies(of: volumes).isEmpty }
         func rank(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
-            let isBarred: Bool = obstacle(on: hostStatus) != nil && (takesOver || !hasCopy(hostStatus))
+            let isBarred: Bool =
+                startFailureReason(on: hostStatus) != nil && (takesOver || !hasCopy(hostStatus))
             return hasCopy(hostStatus)
                 ? (isBarred ? 1 : 0, 0, 0, hostStatus.host)
                 : (isBarred ? 1 : 0, 1, hostStatus.assignments.count, hostStatus.host)
@@ -116,7 +117,7 @@ package struct VolumeGroup {
         return hosts.filter { $0.isAlive && members.map(\.spec.workload).allSatisfy($0.mayRun) }.map(
             \.hostStatus
         ).filter { hostStatus in
-            hostStatus.host != home && isUnderstood(by: hostStatus) && fits(hostStatus)
+            hostStatus.host != home && isSupported(by: hostStatus) && meetsConditions(hostStatus)
                 && (hostStatus.duty == .open || hostStatus.duty == .cordoned && hasCopy(hostStatus))
         }.sorted { rank($0) < rank($1) }.map(\.host)
     }
@@ -149,7 +150,7 @@ package struct VolumeGroup {
     /// Returns whether the host's data has superseded `epoch`. Lineages are checked, because a restore on the home host doesn't
     /// change the order's epoch.
     private func hasReplaced(epoch: UInt64, on host: HostStatus) -> Bool {
-        !dataVolumes.isEmpty && !host.waits(for: dataVolumes)
+        !dataVolumes.isEmpty && !host.hasBlockedVolume(for: dataVolumes)
             && dataVolumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 > epoch }
     }
 

@@ -24,7 +24,7 @@ package struct VolumeHomes {
     package init(standing works: [PlacedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
         for work in works where !work.homeHost.isEmpty {
             ordered[work.workload] = work
-            note(work.volumes, on: work.homeHost)
+            recordHome(work.volumes, on: work.homeHost)
         }
         update(applied)
     }
@@ -55,7 +55,7 @@ package struct VolumeHomes {
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
         }
-        for (_, members) in ProjectGroups(among: hosts).joinable(specs) {
+        for (_, members) in ProjectGroups(among: hosts).joinableGroups(specs) {
             let project = HomeGroup(members)
             for spec in members { projects[spec.workload] = project }
         }
@@ -79,7 +79,7 @@ package struct VolumeHomes {
         .max { (counts[$0] ?? 0, $1) < (counts[$1] ?? 0, $0) }
     }
 
-    package mutating func note(_ volumes: [String], on home: String) {
+    package mutating func recordHome(_ volumes: [String], on home: String) {
         for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
     }
 
@@ -97,7 +97,8 @@ package struct VolumeHomes {
         while let member = rest.popLast() {
             for volume in member.volumes {
                 for name in users[volume] ?? [] where found[name] == nil {
-                    guard let other = applied[name], !areApart(member.workload, name, at: volume) else {
+                    guard let other = applied[name], !haveDifferentHomes(member.workload, name, at: volume)
+                    else {
                         continue
                     }
                     found[name] = other
@@ -119,7 +120,8 @@ package struct VolumeHomes {
         ordered[name].flatMap { $0.volumes.contains(volume) ? $0.homeHost : nil }
     }
 
-    private func areApart(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool {
+    private func haveDifferentHomes(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool
+    {
         Set([first, second].compactMap { home(of: $0, with: volume) }).count == 2
     }
 
@@ -129,7 +131,7 @@ package struct VolumeHomes {
     }
 
     /// Returns one home host for each of these volumes that has any.
-    func each(of volumes: [String]) -> [(volume: String, host: String)] {
+    func homeHosts(of volumes: [String]) -> [(volume: String, host: String)] {
         Set(volumes).sorted().compactMap { volume in homes[volume]?.min().map { (volume, $0) } }
     }
 }

@@ -49,7 +49,7 @@ package struct VolumeView {
     }
 
     /// Returns the view that the other hosts would have after missing `lost` for the duration of a lease, before any lease is renewed.
-    func without(_ lost: String) -> VolumeView {
+    func simulatingLoss(_ lost: String) -> VolumeView {
         var list: PlacedWorkloadList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
             ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.homeHost))
@@ -80,7 +80,7 @@ package struct VolumeView {
     }
 
     /// Returns the start time of a host's last known runner, even if the host has since been declared off.
-    package func lastRun(of host: String) -> UInt64? {
+    package func lastRunnerStart(of host: String) -> UInt64? {
         (status(of: host) ?? former.first { $0.host == host })?.begun
     }
 
@@ -99,11 +99,12 @@ package struct VolumeView {
     }
 
     /// Returns the data from which the group can fail over automatically if its home host is lost, or nil if a user has to decide.
-    package func successor(of group: VolumeGroup) -> VolumeCopies.Copy? {
+    package func failoverCopy(of group: VolumeGroup) -> VolumeCopies.Copy? {
         guard group.fixedMount == nil,
             let copy = copies(of: group.volumes, home: group.home).successor(of: group.home, isCopied: true),
-            let status = status(of: copy.host), status.duty == .open, group.fits(status),
-            group.obstacle(on: status) == nil, !isOnOtherBranch(copy, of: group.volumes, home: group.home)
+            let status = status(of: copy.host), status.duty == .open, group.meetsConditions(status),
+            group.startFailureReason(on: status) == nil,
+            !lacksAwaitedWrites(copy, of: group.volumes, home: group.home)
         else { return nil }
         return copy
     }
@@ -111,12 +112,12 @@ package struct VolumeView {
     /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting.
     package func restorableCopy(of volumes: [String], home: String) -> VolumeCopies.Copy? {
         let held: [VolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
-        return held.first { !isOnOtherBranch($0, of: volumes, home: home) } ?? held.first
+        return held.first { !lacksAwaitedWrites($0, of: volumes, home: home) } ?? held.first
     }
 
     /// Returns whether the copy lacks writes for which the home host is waiting. A home host whose disk was rolled back or lost
     /// may have sent that copy before it contacted the host that has those writes.
-    private func isOnOtherBranch(_ copy: VolumeCopies.Copy, of volumes: [String], home: String) -> Bool {
+    private func lacksAwaitedWrites(_ copy: VolumeCopies.Copy, of volumes: [String], home: String) -> Bool {
         volumes.contains { volume in
             guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
                 hold.reason == .behind || hold.reason == .foreign,
@@ -165,7 +166,7 @@ package struct VolumeView {
 
     /// Returns the hosts whose copies the home host no longer updates. A copy less than ten minutes old is spared, because it may
     /// be the start of a move.
-    package func surplus(of group: VolumeGroup, besides served: [String]) -> [String] {
+    package func hostsWithStaleCopies(of group: VolumeGroup, besides served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
             host.isAlive && !served.contains(host.hostStatus.host)
@@ -209,7 +210,7 @@ extension [ViewedHost] {
     ///
     /// All hosts are used to break a tie. They are also used while an operator host runs an earlier release, which counts all
     /// hosts, because the two kinds of majority needn't overlap.
-    package func deciding(on names: [WorkloadName]) -> [ViewedHost] {
+    package func quorumHosts(on names: [WorkloadName]) -> [ViewedHost] {
         let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
             host.hostStatus.details.generation < HostStatus.Details.projectsGeneration

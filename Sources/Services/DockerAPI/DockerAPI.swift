@@ -66,14 +66,14 @@ package struct DockerAPI {
         let path: [String] = request.path
         switch path.first {
         case "_ping": return HTTPResponse(type: "text/plain; charset=utf-8", body: Array("OK".utf8))
-        case "version": return .json(DockerAPI.engine)
+        case "version": return .json(DockerAPI.versionInfo)
         case "info", "containers", "events", "images", "networks": break
         case "services", "tasks", "nodes", "swarm":
             return DockerAPI.failure(.unavailable, "This node is not a swarm manager.")
         default: return DockerAPI.unknown
         }
         let all: [DockerContainer]
-        do throws(CommandError) { all = try project.awaitedContainers() } catch {
+        do throws(CommandError) { all = try project.waitForContainers() } catch {
             return DockerAPI.failure(.unavailable, error.description)
         }
         do throws(CommandError) { return try route(path, request, all, connection) } catch {
@@ -136,7 +136,7 @@ package struct DockerAPI {
     static func list(_ all: [DockerContainer], _ request: DockerRequest) -> JSON {
         let filters: DockerFilters = request.filters
         let limit: Int? = request.limit
-        let showsAll = request.flags.contains("all") || filters.namesState || limit != nil
+        let showsAll = request.flags.contains("all") || filters.filtersByState || limit != nil
         let shown = all.filter {
             (showsAll || [.running, .restarting].contains($0.state)) && filters.admits($0)
         }
@@ -144,7 +144,7 @@ package struct DockerAPI {
         return .list(newest.map { $0.summary(at: WallTime.currentSeconds()) })
     }
 
-    private static var engine: JSON {
+    private static var versionInfo: JSON {
         let facts: JSON = .object([
             "ApiVersion": .text(version), "MinAPIVersion": .text("1.12"), "Os": .text("linux"),
             "Arch": .text(ImageArchitecture.own),

@@ -47,8 +47,9 @@ struct DockerContainer: Equatable {
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
-        if slot.number == 0, let name = note(DockerName.nameLabel) { return name }
-        return "\(project)-\(note(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
+        if slot.number == 0, let name = ownLabelValue(DockerName.nameLabel) { return name }
+        return
+            "\(project)-\(ownLabelValue(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
     }
 
     /// Returns the instances of the same service on the same host, including this one.
@@ -58,12 +59,12 @@ struct DockerContainer: Equatable {
 
     /// Returns whether the program is still the same run as in `former`. On another host, a new config changes only the version,
     /// and a new runner only the start time.
-    func continues(_ former: DockerContainer) -> Bool {
+    func isSameRun(_ former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1
     }
 
-    private func note(_ key: String) -> String? {
+    private func ownLabelValue(_ key: String) -> String? {
         ownLabels.last { $0.hasPrefix(key + "=") }.map { String($0.dropFirst(key.count + 1)) }
     }
 
@@ -85,7 +86,7 @@ struct DockerContainer: Equatable {
 
     /// The container's distinct ports, such as `80/tcp`.
     private var ports: [String] {
-        let listed = (note(DockerName.portsLabel) ?? "").split(separator: " ").map(String.init)
+        let listed = (ownLabelValue(DockerName.portsLabel) ?? "").split(separator: " ").map(String.init)
         let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
         return Set(spelled + published.map(DockerContainer.target))
             .filter { UInt16($0.prefix { $0 != "/" }) != nil }.sorted()
@@ -172,14 +173,14 @@ extension DockerContainer {
         return .object([JSON.Member(key: network, value: facts)])
     }
 
-    private func lines(to port: String) -> [(address: JSON, port: Int)] {
+    private func publishedEndpoints(to port: String) -> [(address: JSON, port: Int)] {
         published.filter { DockerContainer.target($0) == port }.map {
             (.text($0.address.map { "\($0)" } ?? "0.0.0.0"), Int($0.port.port))
         }
     }
 
     private func bindings(of port: String) -> JSON {
-        let all = lines(to: port).map {
+        let all = publishedEndpoints(to: port).map {
             JSON.object(["HostIp": $0.address, "HostPort": .text("\($0.port)")])
         }
         return all.isEmpty ? .null : .list(all)
@@ -190,7 +191,9 @@ extension DockerContainer {
         let inner: JSON = .object([
             "PrivatePort": .number(Int(number) ?? 0), "Type": .text(String(port.dropFirst(number.count + 1))),
         ])
-        let all = lines(to: port).map { inner.adding(["IP": $0.address, "PublicPort": .number($0.port)]) }
+        let all = publishedEndpoints(to: port).map {
+            inner.adding(["IP": $0.address, "PublicPort": .number($0.port)])
+        }
         return all.isEmpty ? [inner] : all
     }
 }

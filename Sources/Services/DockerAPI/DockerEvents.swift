@@ -48,7 +48,7 @@ struct DockerEvents {
             let former = before[container.id]
             let ran = former?.state == .running
             let runs = container.state == .running
-            let goesOn = ran && runs && former.map(container.continues) == true
+            let goesOn = ran && runs && former.map(container.isSameRun) == true
             // Detect a run that started and exited between two polls.
             let wasBrief =
                 !ran && !runs && container.state != .created

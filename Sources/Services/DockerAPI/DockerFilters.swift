@@ -32,19 +32,21 @@ struct DockerFilters: Equatable {
     }
 
     /// Whether the filters select by state, and so include containers that aren't running.
-    var namesState: Bool { values["status"] != nil || values["exited"] != nil }
+    var filtersByState: Bool { values["status"] != nil || values["exited"] != nil }
 
     /// Returns whether a container matches all label filters, and at least one value of each other filter.
     ///
     /// - Parameter action: the action of the event that is being filtered, if any.
     func admits(_ container: DockerContainer, action: String = "") -> Bool {
         values.allSatisfy { key, wanted in
-            let fits = { (value: String) in DockerFilters.fits(container, action, key, value) }
+            let fits = { (value: String) in DockerFilters.matchesFilter(container, action, key, value) }
             return key == "label" ? wanted.allSatisfy(fits) : wanted.contains(where: fits)
         }
     }
 
-    private static func fits(_ container: DockerContainer, _ action: String, _ key: String, _ value: String)
+    private static func matchesFilter(
+        _ container: DockerContainer, _ action: String, _ key: String, _ value: String
+    )
         -> Bool
     {
         switch key {

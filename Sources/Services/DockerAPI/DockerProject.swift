@@ -20,7 +20,7 @@ struct DockerProject {
 
     /// Returns the containers, waiting for a runner that is restarting. If the runner doesn't receive the domain's state in time,
     /// only this host's containers are returned.
-    func awaitedContainers() throws(CommandError) -> [DockerContainer] {
+    func waitForContainers() throws(CommandError) -> [DockerContainer] {
         let start = MonotonicTime.millisecondsExcludingSuspend()
         while case let waited = MonotonicTime.millisecondsExcludingSuspend() - start, waited < 15_000 {
             if let found = try? containers(needsDomain: waited < 5_000) { return found }
@@ -59,7 +59,9 @@ struct DockerProject {
         }
         let table = try? FileContent.read(instanceDirectory + "/" + MeshPaths.addressesName, atMost: 16 << 20)
         let addresses = table.flatMap { try? VirtualAddresses(canonical: $0) }
-        return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses, ownHost: ownHost) }
+        return found.values.sorted { $0.slot < $1.slot }.map {
+            addingDetails($0, addresses, ownHost: ownHost)
+        }
     }
 
     private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
@@ -137,7 +139,7 @@ struct DockerProject {
     }
 
     /// Returns the container with the details from its deployment order and its image added.
-    private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?, ownHost: String?)
+    private func addingDetails(_ bare: DockerContainer, _ addresses: VirtualAddresses?, ownHost: String?)
         -> DockerContainer
     {
         var container = bare

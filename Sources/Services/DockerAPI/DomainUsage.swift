@@ -39,7 +39,7 @@ struct DomainUsage {
     private static func askHosts() throws -> JSON {
         var view = try DomainView(HostSelection(), .current())
         return .list(
-            try view.gatherOthers(HostQuery(kind: .top)).flatMap { host, report in
+            try view.gatherRemoteReports(HostQuery(kind: .top)).flatMap { host, report in
                 report["instances"].list.map { $0.taggedWithHost(host) }
             })
     }

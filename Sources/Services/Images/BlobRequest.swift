@@ -68,7 +68,7 @@ struct BlobRequest: Equatable {
 }
 
 /// The head of the response to a `BlobRequest`.
-struct BlobAnswer: Equatable {
+struct BlobResponseHead: Equatable {
     let status: Int
     let count: UInt64
 

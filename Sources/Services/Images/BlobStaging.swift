@@ -21,7 +21,7 @@ struct BlobStaging {
         {
             throw WriteFailure.unwritable(directory)
         }
-        keepDownloadedLayers()
+        shareDownloadedLayers()
         for name in layers(in: shared) where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0
         {
             throw WriteFailure.unwritable(own)
@@ -29,7 +29,7 @@ struct BlobStaging {
         do {
             try copy()
         } catch {
-            keepDownloadedLayers()
+            shareDownloadedLayers()
             throw error
         }
         for name in FileBytes.names(in: own) {
@@ -51,7 +51,7 @@ struct BlobStaging {
 
     /// Links downloaded layers into the shared directory, including those of copies that were killed or are still running. That
     /// is safe because a layer gets its name only when it is complete.
-    private func keepDownloadedLayers() {
+    private func shareDownloadedLayers() {
         // Skip names with a dot, which are unpacked trees and converted layouts.
         for copy in FileBytes.names(in: paths.incomingImagesDirectory) where !copy.contains(".") {
             let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"

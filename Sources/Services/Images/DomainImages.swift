@@ -50,8 +50,8 @@ package struct DomainImages {
         var reasons: [String] = []
         for host in hosts {
             do throws(CommandError) {
-                let call = try HostCall(host, by: layout + ".socket", paths)
-                defer { call.end() }
+                let call = try HostImageClient(host, by: layout + ".socket", paths)
+                defer { call.shutDown() }
                 let manifest = try manifest(from: call, blobs)
                 for part in [manifest["config"]] + manifest["layers"].list {
                     guard let digest = part["digest"].text, ImageName.isDigest(digest) else {
@@ -70,7 +70,7 @@ package struct DomainImages {
             fix: "import it on one of them: mesh image import FILE")
     }
 
-    private func manifest(from call: HostCall, _ blobs: String) throws(CommandError) -> JSON {
+    private func manifest(from call: HostImageClient, _ blobs: String) throws(CommandError) -> JSON {
         let hash = String(digest.dropFirst(7))
         try call.fetch(hash, into: blobs)
         let bytes = try FileContent.read("\(blobs)/\(hash)", atMost: Limits.imageDocumentBytesMaximum)
@@ -101,7 +101,7 @@ package struct DomainImages {
 }
 
 /// A client for the image server of one other host.
-package struct HostCall {
+package struct HostImageClient {
     private let launch: ForwardLaunch
     private let path: String
 
@@ -113,18 +113,18 @@ package struct HostCall {
             throw CommandError("\(error)", fix: "")
         }
         self.path = path
-        let listener = try HostCall.listen(path)
+        let listener = try HostImageClient.listen(path)
         launch = try ForwardLaunch(as: name, calling: [port], in: paths)
         do throws(CommandError) {
             try launch.waitUntilReady()
             try launch.sendListener(OpenedPort(port, listener: listener), calledBy: "mesh")
         } catch {
-            end()
+            shutDown()
             throw error
         }
     }
 
-    func end() {
+    func shutDown() {
         launch.stop()
         unlink(path)
     }
@@ -167,7 +167,7 @@ package struct HostCall {
 
     /// Sends a request, retrying for 10 s because the host's server may not be listening yet. The fallback, a registry, may not
     /// have the image.
-    private func ask(_ request: BlobRequest) throws(CommandError) -> (
+    private func sendRequest(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
@@ -186,9 +186,9 @@ package struct HostCall {
     }
 
     private func receive(_ request: BlobRequest, to file: Int32) throws(CommandError) {
-        let (connection, head) = try ask(request)
+        let (connection, head) = try sendRequest(request)
         defer { close(connection) }
-        guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
+        guard let answer = BlobResponseHead(parsing: head.lines), [200, 206].contains(answer.status) else {
             throw CommandError(
                 "the host does not have the image blob \(request.hash.prefix(12))",
                 fix: "apply its file again")

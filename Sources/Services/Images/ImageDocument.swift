@@ -59,7 +59,7 @@ package struct ImageDocument {
     /// Returns the record that mesh stores for the image.
     ///
     /// - Parameter original: the image's configuration before it was converted to OCI, if it was converted.
-    func stored(as name: ImageName, original: JSON) -> StoredImage {
+    func storedImage(as name: ImageName, original: JSON) -> StoredImage {
         var stored = StoredImage(name: name.fullName, digest: digest)
         let config = configuration["config"]
         func texts(_ value: JSON) -> [String] {

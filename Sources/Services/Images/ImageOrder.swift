@@ -12,7 +12,7 @@ extension ImageStore {
     /// first; otherwise they are tried when the registry fails.
     ///
     /// - Parameter ordered: the digests from a deployment order; by default those in the launcher's environment.
-    package func bringFromAnywhere(
+    package func fetchFromAnySource(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, ordered: ImageDigests? = nil
     ) throws(CommandError) -> StoredImage {
         var others = source
@@ -20,14 +20,14 @@ extension ImageStore {
         let told =
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
-            do throws(CommandError) { return try bring(ordered: ordered, as: name) } catch {
+            do throws(CommandError) { return try fetch(ordered: ordered, as: name) } catch {
                 // Fall back to the tag only for an order of an earlier release, because the tag may point to another image by now.
                 guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
                 why = "; \(error.what)"
             }
         }
         do throws(CommandError) { return try bring(source, as: name, login: login) } catch {
-            if why.isEmpty, let digest = DomainImages.ordered(name, paths) {
+            if why.isEmpty, let digest = DomainImages.deployedDigest(name, paths) {
                 others.domain = DomainImages(digest, paths)
                 if others.domain != nil, let image = try? bring(others, as: name) { return image }
             }
@@ -36,7 +36,7 @@ extension ImageStore {
     }
 
     /// Fetches the image for a deployment order's digest: from another host, or from its registry by the digest of its index.
-    func bring(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
+    func fetch(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: ImageOrigin? = origin(of: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
@@ -65,7 +65,7 @@ extension ImageStore {
 
 extension DomainImages {
     /// Returns the digest with which the domain's orders use the image `name`, or nil if none uses it.
-    static func ordered(_ name: ImageName, _ paths: MeshPaths) -> String? {
+    static func deployedDigest(_ name: ImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
             .first
     }

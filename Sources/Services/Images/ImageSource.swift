@@ -76,7 +76,7 @@ package struct ImageSource {
     private func skopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
     ) throws(CommandError) -> ToolRun {
-        let isHidden = ImageSource.hideLogins()
+        let isHidden = ImageSource.skipSystemLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
         let loginFile: InheritedFile? = try login?.file(for: registry ?? "")
@@ -88,7 +88,7 @@ package struct ImageSource {
         var isGivenUp: Bool = false
         // Override the architecture, because skopeo defaults to the one that it was built for, while mesh uses the kernel's.
         let run = try ToolRun.run(
-            ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageArchitecture.own] + policy
+            ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageArchitecture.own] + policyOptions
                 + subcommand,
             isShown: isShown
         ) {
@@ -113,7 +113,7 @@ package struct ImageSource {
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
         let run: ToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
-            let now = ImageSource.progress(in: layout)
+            let now = ImageSource.progressFingerprint(in: layout)
             if now != last {
                 last = now
                 since = MonotonicTime.millisecondsExcludingSuspend()
@@ -136,7 +136,7 @@ package struct ImageSource {
     /// made that directory private. Only the logins in the user's home directory are then used.
     ///
     /// - Returns: whether XDG_RUNTIME_DIR was set for that purpose.
-    private static func hideLogins() -> Bool {
+    private static func skipSystemLogins() -> Bool {
         guard getenv("XDG_RUNTIME_DIR") == nil,
             Glibc.access("/run/containers/\(geteuid())/auth.json", F_OK) < 0, errno == EACCES
         else { return false }
@@ -144,7 +144,7 @@ package struct ImageSource {
     }
 
     /// Returns a fingerprint of the layout's files, which changes while the download makes progress.
-    private static func progress(in layout: String) -> String {
+    private static func progressFingerprint(in layout: String) -> String {
         FileBytes.names(in: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(
             separator: ",")
             + " \(FileBytes.names(in: layout + "/blobs/sha256").count)"
@@ -165,7 +165,7 @@ package struct ImageSource {
     }
 
     /// skopeo's signature policy option. If the host has no policy file, no signatures are required.
-    private var policy: [String] {
+    private var policyOptions: [String] {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let files = ["\(home)/.config/containers/policy.json", "/etc/containers/policy.json"]
         return files.contains { Glibc.access($0, R_OK) == 0 } ? [] : ["--insecure-policy"]

@@ -12,7 +12,7 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of the file that lists, one per line, the digests that the name's local image is meant to replace.
-    func replacedFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
+    func replacedDigestsFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
 
     /// Records which deployed digests a newly stored image is meant to replace.
     ///
@@ -21,15 +21,15 @@ extension ImageStore {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
         let (path, text): (String, String) = (
-            replacedFile(name), Set(digests).sorted().joined(separator: "\n")
+            replacedDigestsFile(name), Set(digests).sorted().joined(separator: "\n")
         )
-        if isChosen { unlink(takenFile(name)) }
+        if isChosen { unlink(dockerImportsFile(name)) }
         try KeyFiles.replace(path, Array(text.utf8))
     }
 
     /// Returns the digest with which the domain runs a workload's image, if this host has no image of that name, or another one
     /// that isn't meant to replace it.
-    package func standingDigest(of name: ImageName, in workload: WorkloadName) -> String? {
+    package func deployedDigest(of name: ImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
@@ -37,22 +37,24 @@ extension ImageStore {
         guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
         // Fall back to comparing times, because earlier releases didn't write this file.
         let isMeant: Bool =
-            FileBytes.text(replacedFile(name))?.split(separator: "\n").contains(digest[...])
+            FileBytes.text(replacedDigestsFile(name))?.split(separator: "\n").contains(digest[...])
             ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
         return isMeant ? nil : digest
     }
 
     /// Points `name` to the image with this digest, fetching it from another host if necessary.
-    package func follow(_ digest: String, as name: ImageName) throws(CommandError) {
-        try give(name, to: try bring(ordered: digest, as: name))
+    package func adoptDigest(_ digest: String, as name: ImageName) throws(CommandError) {
+        try assignName(name, to: try fetch(ordered: digest, as: name))
         try noteArrival(of: name, isChosen: false)
     }
 
     /// Returns the digest and the origin that an order should use for this host's image. Another platform's image of the
     /// currently deployed version isn't a change.
-    package func order(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?) -> (
-        digest: String, origin: ImageOrigin?
-    ) {
+    package func digestForOrder(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?)
+        -> (
+            digest: String, origin: ImageOrigin?
+        )
+    {
         if let standing, let digest = standing.images[name],
             digest == image.digest || standing.isSameVersion(image, as: name)
         {
@@ -65,12 +67,12 @@ extension ImageStore {
         // A pulled image may have no known origin, because an earlier release didn't record its platforms.
         return (
             image.digest,
-            origin(of: image.digest, named: name) ?? (isFetched(name) ? nil : ImageOrigin(of: image))
+            origin(of: image.digest, named: name) ?? (isFromRegistry(name) ? nil : ImageOrigin(of: image))
         )
     }
 
     /// Returns whether the name's current image came from its registry.
-    package func isFetched(_ name: ImageName) -> Bool {
+    package func isFromRegistry(_ name: ImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originLink(name), &target, target.count)
         return count > 0

@@ -9,27 +9,29 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
-    func takenFile(_ name: ImageName) -> String { paths.imageFile(name) + ".taken" }
+    func dockerImportsFile(_ name: ImageName) -> String { paths.imageFile(name) + ".taken" }
 
     /// Returns the digests of the images imported from Docker, keyed by service name.
-    func takenDigests(of name: ImageName) -> [String: String] {
-        let rows: [[Substring]] = (FileBytes.text(takenFile(name)) ?? "").split(separator: "\n").map {
+    func dockerImportDigests(of name: ImageName) -> [String: String] {
+        let rows: [[Substring]] = (FileBytes.text(dockerImportsFile(name)) ?? "").split(separator: "\n").map {
             $0.split(separator: " ")
         }
         return Dictionary(rows.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
     }
 
-    package func takenImage(_ name: ImageName, for workload: WorkloadName) -> StoredImage? {
-        takenDigests(of: name)[workload.description].flatMap { image(name, digest: $0) }
+    package func dockerImportedImage(_ name: ImageName, for workload: WorkloadName) -> StoredImage? {
+        dockerImportDigests(of: name)[workload.description].flatMap { image(name, digest: $0) }
     }
 
-    package func noteTaken(_ image: StoredImage, as name: ImageName, for workload: WorkloadName)
+    package func recordDockerImport(_ image: StoredImage, as name: ImageName, for workload: WorkloadName)
         throws(CommandError)
     {
-        let digests: [String: String] = takenDigests(of: name).merging([workload.description: image.digest]) {
+        let digests: [String: String] = dockerImportDigests(of: name).merging([
+            workload.description: image.digest
+        ]) {
             $1
         }
         let lines: [String] = digests.map { "\($0) \($1)\n" }.sorted()
-        try KeyFiles.replace(takenFile(name), Array(lines.joined().utf8))
+        try KeyFiles.replace(dockerImportsFile(name), Array(lines.joined().utf8))
     }
 }

@@ -32,7 +32,7 @@ package struct ImageStore {
     package func images() -> [StoredImage] { images(in: paths.imageNamesDirectory) }
 
     /// The paths that any image here declares as volumes.
-    package var declaredTargets: [String] {
+    package var declaredVolumePaths: [String] {
         (images() + images(in: paths.pinnedImagesDirectory)).flatMap(\.volumes).compactMap {
             try? ConfigurationGrammar.volumeTarget($0)
         }
@@ -84,12 +84,12 @@ package struct ImageStore {
             let found = RegistryLogin.find(for: name)
             login = found.map { $0.isKnownToSkopeo ? nil : $0.login } ?? access.login(for: name)
         }
-        return try access.using(name) { () throws(CommandError) in
-            try fetch(source, as: name, login: login, takesName: takesName)
+        return try access.withStoredVariables(name) { () throws(CommandError) in
+            try download(source, as: name, login: login, takesName: takesName)
         }
     }
 
-    private func fetch(_ source: ImageSource, as name: ImageName, login: RegistryLogin?, takesName: Bool)
+    private func download(_ source: ImageSource, as name: ImageName, login: RegistryLogin?, takesName: Bool)
         throws(CommandError) -> StoredImage
     {
         // Reset the umask, because paths for which the image gives no mode, especially its root, must be readable.
@@ -121,14 +121,14 @@ package struct ImageStore {
                     + ImageArchitecture.own,
                 fix: "choose an image for \(ImageArchitecture.own), or install qemu-user-static")
         }
-        var stored = document.stored(as: name, original: try source.originalConfiguration())
+        var stored = document.storedImage(as: name, original: try source.originalConfiguration())
         stored.arrived = UInt64(WallTime.currentSeconds()) * 1_000
         if let version { (stored.index, stored.platforms) = version }
-        stored.hasOneOwner = try identities() == 1
+        stored.hasOneOwner = try mappedUserIDCount() == 1
         try unpack(layout, document, stored, by: tree)
-        try keep(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
+        try commitLayout(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
-            try give(name, to: stored)
+            try assignName(name, to: stored)
             try noteArrival(of: name, isChosen: source.domain == nil && !source.isOrdered)
             if source.registry != nil { noteFetched(stored, as: name) }
         } else {
@@ -141,7 +141,7 @@ package struct ImageStore {
         try write(image, to: paths.imageFile(name, pinned: digest))
     }
 
-    package func give(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
+    package func assignName(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
         if let former = image(name), former.digest != stored.digest {
             try write(former, to: paths.imageFile(name, pinned: former.digest))
         }
@@ -150,7 +150,7 @@ package struct ImageStore {
     }
 
     /// Runs `body` under the shared lock, so that no image is removed meanwhile.
-    package func holding(_ body: () throws -> Void) throws {
+    package func withSharedLock(_ body: () throws -> Void) throws {
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
         defer { close(lock) }
@@ -158,7 +158,7 @@ package struct ImageStore {
     }
 
     /// Returns the number of user IDs that can own the files of images.
-    private func identities() throws(CommandError) -> Int {
+    private func mappedUserIDCount() throws(CommandError) -> Int {
         Int(String(decoding: try UserNamespaceRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
 
@@ -230,7 +230,7 @@ package struct ImageStore {
         return trees
     }
 
-    private func keep(_ layout: String, at location: String) throws(CommandError) {
+    private func commitLayout(_ layout: String, at location: String) throws(CommandError) {
         guard FileStatus(location) == nil else { return }
         // Tolerate an existing directory, because another pull may have finished first with the same blobs.
         guard ["index.json", "oci-layout"].allSatisfy({ Durable.sync("\(layout)/\($0)") }),
@@ -257,8 +257,8 @@ package struct ImageStore {
             throw WriteFailure.unwritable(image.name)
         }
         unlink(originLink(name))
-        unlink(replacedFile(name))
-        unlink(takenFile(name))
+        unlink(replacedDigestsFile(name))
+        unlink(dockerImportsFile(name))
     }
 
     package func isRunning(_ image: StoredImage) -> Bool {
@@ -268,7 +268,7 @@ package struct ImageStore {
     }
 
     /// Removes image data that has no name and isn't in use. Does nothing while a pull is in progress.
-    package func clean() throws(CommandError) {
+    package func removeUnusedData() throws(CommandError) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         let lock = try lock(LOCK_EX | LOCK_NB)
         defer { if lock >= 0 { close(lock) } }
@@ -319,7 +319,7 @@ package struct ImageStore {
                 return nil
             }
             if ordered.contains(where: { $0[name].map { paths.imageFile(name, pinned: $0) } == path })
-                || takenDigests(of: name).values.contains(image.digest)
+                || dockerImportDigests(of: name).values.contains(image.digest)
             {
                 return image
             }

@@ -35,13 +35,15 @@ package struct RegistryAccess {
     private static func key(_ name: ImageName) -> String { "\(name.registry)/\(name.repository)" }
 
     /// The repositories whose tags managed workloads follow.
-    private var followed: Set<String> {
+    private var followedRepositories: Set<String> {
         Set(
             StoredOrders.specs(in: paths).values.filter(\.placement.update.isSet).flatMap(\.imageNames).map(
                 RegistryAccess.key))
     }
 
-    package func isFollowed(_ name: ImageName) -> Bool { followed.contains(RegistryAccess.key(name)) }
+    package func isFollowed(_ name: ImageName) -> Bool {
+        followedRepositories.contains(RegistryAccess.key(name))
+    }
 
     func login(for name: ImageName) -> RegistryLogin? {
         RegistryLogin(encoded: entries[RegistryAccess.key(name)]?["login"])
@@ -56,7 +58,7 @@ package struct RegistryAccess {
     }
 
     /// Stores this process's proxy settings, and the given login or else the user's. Stored values are retained if there is no new one.
-    package func keep(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
+    package func store(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
         let login: RegistryLogin? = given ?? RegistryLogin.find(for: name)?.login
         try paths.makeImageDirectories()
         try change { entries in
@@ -76,7 +78,8 @@ package struct RegistryAccess {
     }
 
     /// Runs `body` with the stored variables that this process lacks added to the environment.
-    func using<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value) throws(CommandError)
+    func withStoredVariables<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value)
+        throws(CommandError)
         -> Value
     {
         let own: [String: String] = ProcessEnvironment.environment()
@@ -91,7 +94,7 @@ package struct RegistryAccess {
     /// Removes the entries of repositories that no workload follows any more.
     ///
     /// - Parameter removed: the workloads whose repositories are swept even while sweeps are suspended.
-    package func sweep(after removed: [WorkloadSpec] = []) {
+    package func removeUnusedEntries(after removed: [WorkloadSpec] = []) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? change { entries in
             guard !entries.isEmpty else { return }
@@ -100,7 +103,7 @@ package struct RegistryAccess {
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =
                 isSuspended ? removed.flatMap(\.imageNames).map(RegistryAccess.key) : Array(entries.keys)
-            for key in Set(swept).subtracting(followed) { entries[key] = nil }
+            for key in Set(swept).subtracting(followedRepositories) { entries[key] = nil }
         }
     }
 

@@ -57,14 +57,14 @@ extension RegistryLogin {
         for case let content? in files.map({ FileBytes.read($0).flatMap(JSON.init(parsing:)) }) {
             let entry: JSON.Member? = member(of: content["auths"], for: name)
             if let helper = member(of: content["credHelpers"], for: name),
-                let login = ask(helper.value.text, for: helper.key)
+                let login = queryCredentialHelper(helper.value.text, for: helper.key)
             {
                 return (login, true)
             }
             if let login = RegistryLogin(encoded: entry?.value["auth"].text) { return (login, true) }
             // Query `credsStore` only if there is an entry, which docker leaves empty for each stored login, so that other
             // registries don't open a keyring.
-            if let entry, let login = ask(content["credsStore"].text, for: entry.key) {
+            if let entry, let login = queryCredentialHelper(content["credsStore"].text, for: entry.key) {
                 return (login, false)
             }
         }
@@ -86,7 +86,7 @@ extension RegistryLogin {
     }
 
     /// Queries one of Docker's credential helpers. A helper that waits for a passphrase is killed after 30 s.
-    private static func ask(_ helper: String?, for server: String) -> RegistryLogin? {
+    private static func queryCredentialHelper(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 30_000
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }

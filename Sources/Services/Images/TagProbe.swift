@@ -22,7 +22,7 @@ package enum TagProbe {
         "application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
     ]
 
-    package static func ask(for name: ImageName, _ paths: MeshPaths) -> Answer {
+    package static func queryDigest(for name: ImageName, _ paths: MeshPaths) -> Answer {
         guard let tag = name.tag, !isRedirected(name.registry) else { return .unknown }
         let access = RegistryAccess(paths)
         let basic: [String] =
@@ -37,7 +37,7 @@ package enum TagProbe {
                 ["--head", address], fields + ["Accept: \(types.joined(separator: ", "))"])
             return bytes.flatMap { HTTPMessageHead.split($0) }.map { HTTPMessageHead(parsing: $0.lines) }
         }
-        let answer: Answer? = try? access.using(name) {
+        let answer: Answer? = try? access.withStoredVariables(name) {
             var response: HTTPMessageHead? = head([])
             if response?.status == 401, let challenge = response?.fields["www-authenticate"] {
                 guard let fields = authorization(challenge, basic, for: name) else { return .unknown }

@@ -52,7 +52,7 @@ package struct TreeLinks {
                 link(
                     openat(new, name, flags), to: openat(other, name, flags), at: "\(path)/\(name)",
                     depth: depth + 1)
-            } else if TreeLinks.areAlike(ours, theirs), haveEqualContent(name, new, other),
+            } else if TreeLinks.haveEqualMetadata(ours, theirs), haveEqualContent(name, new, other),
                 linkat(other, name, AT_FDCWD, draft, 0) == 0, renameat(AT_FDCWD, draft, new, name) < 0
             {
                 unlink(draft)
@@ -61,7 +61,7 @@ package struct TreeLinks {
         futimens(new, [directory.st_atim, directory.st_mtim])
     }
 
-    private static func areAlike(_ one: stat, _ other: stat) -> Bool {
+    private static func haveEqualMetadata(_ one: stat, _ other: stat) -> Bool {
         one.st_mode & S_IFMT == S_IFREG && one.st_ino != other.st_ino && one.st_size > 0
             && (one.st_mode, one.st_uid, one.st_gid, one.st_size) == (
                 other.st_mode, other.st_uid, other.st_gid, other.st_size

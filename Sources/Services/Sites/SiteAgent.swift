@@ -31,30 +31,31 @@ package final class SiteAgent {
     private var ownChange: [Int] = []
     private var status = SiteStatus()
     private var written: SiteStatus?
-    private var changes: SiteChanges
+    private var changes: SiteChangeWatcher
 
     /// Returns whether any sites are deployed, or the Caddy workload of former sites still exists.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
         if StoredOrders.order(PlacementOrder.key(of: .sites), .host, in: paths) != nil { return true }
         guard let runner = try? RunnerClient(paths) else { return false }
-        return (try? SitePlan.standing(runner).routes.isEmpty) == false
+        return (try? SitePlan.currentRoutes(runner).routes.isEmpty) == false
     }
 
     package init(_ paths: MeshPaths) throws {
         self.paths = paths
         store = try SiteStore(paths)
         server = SiteServer(paths: paths)
-        changes = SiteChanges(paths)
+        changes = SiteChangeWatcher(paths)
     }
 
     package func run() throws {
-        ScratchDirectory.sweep(paths)
+        ScratchDirectory.removeAbandoned(paths)
         var (seen, nextCheckAt, plansAt) = ([[Int]](), 0, 0)
         while true {
             let now = MonotonicTime.millisecondsExcludingSuspend()
             changes.watch([store.directory] + OrderScope.allCases.map(paths.ordersDirectory))
-            let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
-            let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.directory)]
+            let hasEnded = [peers.reapFinishedExchanges(at: now), renewal.reapFinishedJobs(at: now)].contains(
+                true)
+            let stamps = [orderPaths.flatMap(SiteStore.changeStamp), SiteStore.changeStamp(store.directory)]
             if hasEnded || stamps != seen || now >= nextCheckAt {
                 guard let runner = try RunnerClient(paths) else {
                     throw CommandError("mesh-runner isn't running", fix: "see mesh ps")
@@ -66,7 +67,7 @@ package final class SiteAgent {
                 }
                 try reconcile(runner, at: now)
                 // Check only hourly if there are no sites, because the agent's queries would keep an idle runner alive.
-                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : pause(at: now)
+                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : checkInterval(at: now)
                 seen = stamps
                 nextCheckAt = now + pause
             }
@@ -79,12 +80,12 @@ package final class SiteAgent {
         }
     }
 
-    private func pause(at now: Int) -> Int {
+    private func checkInterval(at now: Int) -> Int {
         let isSettled: Bool =
             status.problem == nil && status.blocked.isEmpty && status.others.isEmpty && status.isShared
-            && status == written && !renewal.isWaiting
+            && status == written && !renewal.hasDueTasks
         return isSettled
-            ? changes.pace.pause(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
+            ? changes.pace.delay(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
     }
 
     /// The paths to check for changes: the order directories, and the order files with sites, which a stop modifies in place.
@@ -109,9 +110,9 @@ package final class SiteAgent {
 
     private func reconcile(_ runner: RunnerClient, at now: Int) throws {
         if store.directory != (try SiteStore.directory(paths)) { store = try SiteStore(paths) }
-        if store.ownChange != ownChange {
-            ownChange = store.ownChange
-            peers.exchangeAgain(at: now)
+        if store.localChangeStamp != ownChange {
+            ownChange = store.localChangeStamp
+            peers.scheduleExchanges(at: now)
         }
         store.reload()
         host.status.hasLego = SiteTool.lego.path != nil
@@ -123,14 +124,15 @@ package final class SiteAgent {
                 all.isEmpty
                 ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)
         }
-        if let others { peers.follow(others) }
-        let plan: SitePlan = server.admitted(self.plan)
-        try server.keep(plan, store, runner, at: now)
+        if let others { peers.updatePeers(others) }
+        let plan: SitePlan = server.removingRejectedSites(self.plan)
+        try server.reconcile(plan, store, runner, at: now)
         if others != nil {
             // Order certificates only if some host is serving, because an unanswered challenge counts against the authority's
             // rate limit.
-            let isServed = server.problem == nil || peers.answers.values.contains { $0.problem.isEmpty }
-            renewal.act(plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)
+            let isServed = server.problem == nil || peers.peerStatuses.values.contains { $0.problem.isEmpty }
+            renewal.startDueTasks(
+                plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)
         }
         if !server.isStarting {
             (status.ownPlan, status.domainPlan, status.store) = (
@@ -151,7 +153,7 @@ package final class SiteAgent {
         status.isShared = peers.haveExchanged(at: now)
         status.others = peers.problems
         if status != written, (try? status.write(paths)) != nil { written = status }
-        SiteTroubles.note(self.plan, store, status, paths)
-        peers.call(paths, at: now)
+        SiteAlerts.writeAlerts(self.plan, store, status, paths)
+        peers.startDueExchanges(paths, at: now)
     }
 }

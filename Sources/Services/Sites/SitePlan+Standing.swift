@@ -11,14 +11,14 @@ import Workloads
 
 extension SitePlan {
     init(_ runner: RunnerClient) throws {
-        let (routes, isWanted) = try SitePlan.standing(runner)
+        let (routes, isWanted) = try SitePlan.currentRoutes(runner)
         let own = HostPeer.local(runner.paths)
         self.init(routes) { own?.mayRun([$0.description]) ?? true }
         self.isWanted = isWanted
     }
 
     /// The domain's routes come first. Each scope is sorted by workload name.
-    package static func standing(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
+    package static func currentRoutes(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
         var routes = [Route]()
         var isWanted = false
         for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {

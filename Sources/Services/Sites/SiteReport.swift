@@ -26,7 +26,7 @@ package struct SiteReport {
             }
         }
 
-        package var word: String {
+        package var displayName: String {
             switch self {
             case .served, .endangered: "served"
             case .waiting: "waiting"
@@ -72,7 +72,7 @@ package struct SiteReport {
         let now = WallTime.currentSeconds()
         let isRemoved: Bool = HostMembership.dismissal(runner.paths) != nil
         return plan.routes.flatMap { route in
-            let end = route.site.contents["certificate"].flatMap { CertificateFacts(pem: $0)?.end }
+            let end = route.site.contents["certificate"].flatMap { X509Summary(pem: $0)?.end }
             return route.site.names.map { name in
                 var row = Row(name: name, route: route, end: end)
                 row.state = certificateState(&row, at: now)
@@ -104,7 +104,9 @@ package struct SiteReport {
                 fix: "replace the files, and apply again")
             return end < now ? .failed(why) : .endangered(why)
         case .acme:
-            guard let order = CertificateOrder(plan.subject(of: row.name), in: plan) else { return .waiting }
+            guard let order = CertificateOrder(plan.certificateSubject(of: row.name), in: plan) else {
+                return .waiting
+            }
             let held = store[.certificate, order.name]
             row.end = held?.end
             row.host = held?.host
@@ -125,8 +127,10 @@ package struct SiteReport {
     /// Requests the certificates of these rows now, skipping any backoff.
     ///
     /// - Parameter isForced: renews valid certificates too.
-    package func request(_ rows: [Row], isForced: Bool) throws {
-        let orders = Set(rows.map { plan.subject(of: $0.name) }).compactMap { CertificateOrder($0, in: plan) }
+    package func requestCertificates(_ rows: [Row], isForced: Bool) throws {
+        let orders = Set(rows.map { plan.certificateSubject(of: $0.name) }).compactMap {
+            CertificateOrder($0, in: plan)
+        }
         try store.add(
             orders.filter {
                 isForced || $0.failure(in: store).map { $0.end <= WallTime.currentSeconds() } == true
@@ -144,7 +148,7 @@ package struct SiteReport {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var stamps: [[Int]] = []
         while true {
-            let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersDirectory($0)) }
+            let present = OrderScope.allCases.map { SiteStore.changeStamp(runner.paths.ordersDirectory($0)) }
             if present != stamps {
                 plan = try SitePlan(runner)
                 stamps = present
@@ -168,7 +172,7 @@ package struct SiteReport {
 
     // MARK: Formatting
 
-    package static func grouped(_ rows: [Row]) -> [(state: State, rows: [Row])] {
+    package static func groupedByState(_ rows: [Row]) -> [(state: State, rows: [Row])] {
         var groups: [(state: State, rows: [Row])] = []
         for row in rows {
             if let index = groups.firstIndex(where: { $0.state == row.state }) {
@@ -180,7 +184,7 @@ package struct SiteReport {
         return groups
     }
 
-    package static func addresses(_ rows: [Row]) -> String {
+    package static func addressSummary(_ rows: [Row]) -> String {
         rows.prefix(3).map(\.address).joined(separator: ", ")
             + (rows.count > 3 ? " and \(rows.count - 3) more" : "")
     }
@@ -188,13 +192,14 @@ package struct SiteReport {
     /// Returns the findings about sites that `mesh check` prints.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let report = SiteReport(paths) else { return [] }
-        var findings: [Finding] = grouped(report.rows).compactMap { state, rows in
+        var findings: [Finding] = groupedByState(report.rows).compactMap { state, rows in
             switch state {
-            case .served: .ok("sites", "\(addresses(rows)): served")
+            case .served: .ok("sites", "\(addressSummary(rows)): served")
             case .stopped: nil
-            case .waiting: .note("sites", "\(addresses(rows)): not served yet", fix: "see mesh site list")
+            case .waiting:
+                .note("sites", "\(addressSummary(rows)): not served yet", fix: "see mesh site list")
             case .endangered(let why), .failed(let why):
-                .bad("sites", "\(addresses(rows)): \(why.what)", fix: why.fix)
+                .bad("sites", "\(addressSummary(rows)): \(why.what)", fix: why.fix)
             }
         }
         findings += report.plan.conflicts.map {

@@ -38,7 +38,7 @@ enum PageReport {
     }
 
     /// Generates the report. An error is appended to the output's warning instead of being thrown.
-    func answer(_ directories: MeshDirectories) -> CommandOutput {
+    func commandOutput(_ directories: MeshDirectories) -> CommandOutput {
         var answer = CommandOutput(text: "")
         do { try fill(&answer, directories) } catch { answer.warning += "mesh: \(CommandError(error))\n" }
         return answer
@@ -49,17 +49,18 @@ enum PageReport {
         let all = HostSelection()
         switch self {
         case .ps:
-            answer = try PsReport.answer(
+            answer = try PsReport.commandOutput(
                 try RunnerClient.connectIfWorkloadsExist(directories), paths, hosts: all, isJSON: true)
         case .status:
-            let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostFigures(paths))
+            let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostMetrics(paths))
             answer.text = "\(JSON.object(["instances": instances]))\n"
         case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
         case .edges: answer = try EdgesReport.answer(about: nil, hosts: all, as: .json, paths)
-        case .why: answer = try WhyReport(about: nil, hosts: all, paths).answer(last: 100, isJSON: true)
-        case .requests: answer = try RequestsReport.answer(hosts: all, paths)
+        case .why:
+            answer = try WhyReport(about: nil, hosts: all, paths).commandOutput(last: 100, isJSON: true)
+        case .requests: answer = try RequestsReport.commandOutput(hosts: all, paths)
         case .check:
-            let findings: [Finding] = VolumeChecks.protections(paths)
+            let findings: [Finding] = VolumeChecks.protectionFindings(paths)
             let facts = JSON.object([
                 "findings": .list(findings.map(\.json)),
                 "forecast": .list(try HostLossReport(paths).rows.map(\.json)),

@@ -26,7 +26,7 @@ package struct ManagedVolume {
         self.init(namespace: namespace, name: name, directory: paths.volumeDirectory(name, of: namespace))
     }
 
-    package var title: String { "\(namespace)/\(name)" }
+    package var qualifiedName: String { "\(namespace)/\(name)" }
 
     package static func all(in paths: MeshPaths) -> [ManagedVolume] {
         let root = paths.state + "/volumes"
@@ -40,9 +40,9 @@ package struct ManagedVolume {
     /// Looks up a volume by its full name, such as `shop/data`, or by a short name such as `data` if that is unambiguous.
     package static func named(_ text: String, in paths: MeshPaths) throws(CommandError) -> ManagedVolume {
         let all = all(in: paths)
-        let found = all.filter { $0.title == text || $0.name == text }
+        let found = all.filter { $0.qualifiedName == text || $0.name == text }
         guard let volume = found.first else {
-            let near = Spelling.nearest(to: text, among: all.map(\.title))
+            let near = Spelling.nearest(to: text, among: all.map(\.qualifiedName))
             throw CommandError(
                 "there is no volume \"\(text)\"",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh volume list")
@@ -50,30 +50,33 @@ package struct ManagedVolume {
         guard found.count == 1 else {
             throw CommandError(
                 "\"\(text)\" matches several volumes",
-                fix: "use one of: \(found.map(\.title).joined(separator: ", "))")
+                fix: "use one of: \(found.map(\.qualifiedName).joined(separator: ", "))")
         }
         return volume
     }
 
     /// Returns the workloads in `kept` that use this volume.
-    package func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
+    package func workloadsUsingVolume(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
                 let spec = WorkloadSpec.stored(workload.workload, in: paths),
                 let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
                     .configuration
             else { return false }
-            return spec.volumes.contains(title) || configuration.namedVolumes().contains(title)
+            return spec.volumes.contains(qualifiedName)
+                || configuration.namedVolumes().contains(qualifiedName)
         }
     }
 
-    package func refuseRunning(_ directories: MeshDirectories) throws(CommandError) {
+    package func requireNotRunning(_ directories: MeshDirectories) throws(CommandError) {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return }
-        let running = users(try runner.listInstances(), in: directories.paths).filter { $0.process != 0 }.map(
+        let running = workloadsUsingVolume(try runner.listInstances(), in: directories.paths).filter {
+            $0.process != 0
+        }.map(
             \.workload.description)
         guard running.isEmpty else {
             throw CommandError(
-                "\(title) is in use by \(running.joined(separator: ", "))",
+                "\(qualifiedName) is in use by \(running.joined(separator: ", "))",
                 fix: "mesh stop \(running.joined(separator: " ")) first")
         }
     }
@@ -96,17 +99,17 @@ package struct ManagedVolume {
     }
 
     /// Whether the volume is a link that mesh created to a bind mount's directory.
-    package var isUsersDirectory: Bool { name.hasPrefix("bind-") && linkTarget != nil }
+    package var isBindMountLink: Bool { name.hasPrefix("bind-") && linkTarget != nil }
 
     /// Throws if the volume is a broken symbolic link, which a backup would silently omit.
-    package func refuseBrokenLink() throws(CommandError) {
+    package func requireIntactLink() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }
         throw CommandError(
-            "\(title) is a broken symbolic link", fix: "mount the disk that \(directory) points to")
+            "\(qualifiedName) is a broken symbolic link", fix: "mount the disk that \(directory) points to")
     }
 
     /// Throws if a file system is mounted at or inside the volume, because a separate disk must not be replaced or removed with it.
-    package func refuseMounted() throws(CommandError) {
+    package func requireNoMounts() throws(CommandError) {
         guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
         defer { free(parent) }
         let place = String(cString: parent) + "/" + name

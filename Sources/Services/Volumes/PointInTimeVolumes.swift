@@ -17,7 +17,7 @@ package final class PointInTimeVolumes {
     package init(of volumes: [ManagedVolume], _ paths: MeshPaths) {
         directory = FilePath.directory(of: volumes[0].directory)
         members = volumes.map { $0.isLinked ? $0.name + "/." : $0.name }
-        let titles = volumes.map(\.title)
+        let titles = volumes.map(\.qualifiedName)
         guard !VolumeWriters(of: titles, in: paths).launches.isEmpty else { return }
         do {
             let own = try SnapshotStore(.backup, of: titles, in: paths)

@@ -12,13 +12,15 @@ import Workloads
 package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(\.hostStatus)
-        return volumesAside(hostStatuses, paths) + held(paths) + paused(paths) + homes(paths)
-            + returnedHosts(paths)
-            + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
+        return setAsideVolumeFindings(hostStatuses, paths) + blockedVolumeFindings(paths)
+            + pausedServiceFindings(paths) + homeHostFindings(paths)
+            + returnedHostFindings(paths)
+            + MovedBinds.unusedDirectoryMessages(of: nil, paths).map { .note("volumes", $0, fix: "") }
+            + protectionFindings(paths)
     }
 
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
-    package static func protections(_ paths: MeshPaths) -> [Finding] {
+    package static func protectionFindings(_ paths: MeshPaths) -> [Finding] {
         let hosts: [ViewedHost] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
         let own = ImageHost.ownName(paths)
         return ((try? VolumeGroup.localAndDomainGroups(paths)) ?? []).flatMap { group -> [Finding] in
@@ -28,14 +30,14 @@ package enum VolumeChecks {
                     : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.record(of: volume)
             }
             let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
-            return (group.copies > 1 ? [copies(group, hosts, record?.trouble ?? "")] : [])
-                + takeover(group, paths)
-                + (group.backups.isEmpty ? [] : [backups(group, recordAtHome, paths)])
+            return (group.copies > 1 ? [copiesFinding(group, hosts, record?.trouble ?? "")] : [])
+                + takeoverFindings(group, paths)
+                + (group.backups.isEmpty ? [] : [backupsFinding(group, recordAtHome, paths)])
         }
     }
 
     /// Reports volumes with several home hosts, and protected volumes with none, which a rollback in release 0.3.0 could cause.
-    private static func homes(_ paths: MeshPaths) -> [Finding] {
+    private static func homeHostFindings(_ paths: MeshPaths) -> [Finding] {
         let works: [PlacedWorkloadList.PlacedWorkload] =
             (try? DomainHosts.connectIfSynced(paths)?.placedWorkloads().works) ?? []
         let homeless: [PlacedWorkloadList.PlacedWorkload] = works.filter {
@@ -53,7 +55,7 @@ package enum VolumeChecks {
             }
     }
 
-    private static func returnedHosts(_ paths: MeshPaths) -> [Finding] {
+    private static func returnedHostFindings(_ paths: MeshPaths) -> [Finding] {
         ((try? DomainHosts.connectIfSynced(paths)?.volumeView().returnedHosts) ?? []).map {
             .note(
                 "volumes",
@@ -64,7 +66,7 @@ package enum VolumeChecks {
 
     /// Reports services that an interrupted restore or eject may have left stopped. Within the first minute this is only a note,
     /// because a move pauses them for seconds.
-    private static func paused(_ paths: MeshPaths) -> [Finding] {
+    private static func pausedServiceFindings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
             hosts in
@@ -82,7 +84,7 @@ package enum VolumeChecks {
         }
     }
 
-    private static func held(_ paths: MeshPaths) -> [Finding] {
+    private static func blockedVolumeFindings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
             hosts in
@@ -97,20 +99,21 @@ package enum VolumeChecks {
         }
     }
 
-    private static func volumesAside(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
-        let failures = OrphanedChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
+    private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
+        let failures = OrphanedLayerCleanup.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
         let own: String? = ImageHost.ownName(paths)
         func isVersion(_ title: String) -> Bool {
             title.contains("@") && !title.hasSuffix(ManagedVolume.editedFilesSuffix)
         }
         let names: [String] =
-            ManagedVolume.all(in: paths).map(\.title).filter(isVersion)
+            ManagedVolume.all(in: paths).map(\.qualifiedName).filter(isVersion)
             + hosts.filter { $0.host != own }.flatMap { host in
                 host.volumes.filter(isVersion).sorted().map { "\($0) on \(host.host)" }
             }
         guard let first = names.first else { return failures }
         let later: [Finding] =
-            (ManagedVolume.all(in: paths).map(\.title) + hosts.filter { $0.host != own }.flatMap(\.volumes))
+            (ManagedVolume.all(in: paths).map(\.qualifiedName)
+            + hosts.filter { $0.host != own }.flatMap(\.volumes))
             .sorted().compactMap { title in
                 ManagedVolume.advice(onAside: title).map { .note("volumes", "\(title) \($0)", fix: "") }
             }
@@ -123,7 +126,7 @@ package enum VolumeChecks {
         ]
     }
 
-    private static func takeover(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
+    private static func takeoverFindings(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
         guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.connectIfSynced(paths))
         else {
             return []
@@ -132,7 +135,9 @@ package enum VolumeChecks {
         return [report.isReady ? .ok("takeover", text) : .bad("takeover", text, fix: report.fix)]
     }
 
-    private static func copies(_ group: VolumeGroup, _ hosts: [ViewedHost], _ trouble: String) -> Finding {
+    private static func copiesFinding(_ group: VolumeGroup, _ hosts: [ViewedHost], _ trouble: String)
+        -> Finding
+    {
         let held: [(host: ViewedHost, record: VolumeRecord)] = hosts.flatMap { host in
             host.hostStatus.details.copies(of: group.volumes).map { (host, $0) }
         }
@@ -157,18 +162,21 @@ package enum VolumeChecks {
                 "copies", text,
                 fix: "the copies are not being updated; try mesh volume copy \(group.volumes[0])")
         }
-        let isPossible: Bool = hosts.count { $0.isAlive && group.fits($0.hostStatus) } >= group.copies
+        let isPossible: Bool =
+            hosts.count { $0.isAlive && group.meetsConditions($0.hostStatus) } >= group.copies
         return .bad(
             "copies", text,
             fix: isPossible
                 ? "the next copy is pending" : "the copies need more hosts that may run the service")
     }
 
-    private static func backups(_ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths)
+    private static func backupsFinding(
+        _ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths
+    )
         -> Finding
     {
         let settings = group.backups.first ?? BackupSettings()
-        let state = (record(group.volumes[0])?.backups ?? .init()).counting(for: settings)
+        let state = (record(group.volumes[0])?.backups ?? .init()).matching(for: settings)
         func ago(_ time: UInt64) -> String {
             time == 0
                 ? "never"
@@ -183,7 +191,7 @@ package enum VolumeChecks {
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
             FileStatus(settings.repository + "/config") == nil,
-            let loss = try? BackupDestination(settings, of: group, paths).loss(nil)
+            let loss = try? BackupDestination(settings, of: group, paths).lostRepositoryError(nil)
         {
             return .bad("backups", text, fix: loss.description)
         }

@@ -49,7 +49,7 @@ import Workloads
         var made = BackupSettings()
         (made.repository, made.password) = ("/mnt/backups", "one")
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
-        record.backups = record.backups.counting(for: made)
+        record.backups = record.backups.matching(for: made)
         record.backups.time = 970
         func outcomes(_ change: (inout BackupSettings) -> Void) -> [LossForecast.Outcome] {
             var spec = WorkloadSpec(workload: name(0), configuration: [], source: "", directory: "/")

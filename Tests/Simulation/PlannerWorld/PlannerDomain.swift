@@ -148,7 +148,7 @@ struct PlannerDomain: Equatable {
         case .formerOrder(let name, _): .order(formerOrders[name])
         case .policy: .policy(nil)
         case .marks: .marks([])
-        case .edits: .edits(MovedBind.Edits())
+        case .edits: .edits(RelocatedBindMount.Edits())
         case .runs: .runs(OneOffRuns())
         default: preconditionFailure("the generated projects don't lead to the question \(question)")
         }

@@ -60,7 +60,7 @@ struct SiteWorld {
         func refusal(_ plan: SitePlan) -> String? {
             plan.routes.contains { $0.site.passwords.contains("bad:x") } ? "a bad user" : nil
         }
-        let admitted: SitePlan = front.controller.admitted(plan, refusal: refusal)
+        let admitted: SitePlan = front.controller.removingRejectedRoutes(plan, refusal: refusal)
         front.ports =
             SiteController.ports(of: admitted, held: front.ports, gateway: front.gateway?.publish ?? []) {
                 _ in nil

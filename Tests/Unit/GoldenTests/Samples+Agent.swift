@@ -50,7 +50,7 @@ extension Samples {
             volume: "data", to: "b", isLast: false, wantsNotices: true, workloads: ["shop/db"])
         try add("move-request", [move])
         let file = NamedNode(node: indexes[1].nodes[2] ?? .init(), names: [.init(parent: 1, name: [102])])
-        try add("index-node", [file], write: { $0.parts(2)[0] }, read: { try NamedNode(parts: [$0]) })
+        try add("index-node", [file], write: { $0.encodedParts(2)[0] }, read: { try NamedNode(parts: [$0]) })
         let page = IndexPage(rows: [.init(key: .init(node: 1, part: 2), value: [3])])
         try add("index-page", [page])
         try add(

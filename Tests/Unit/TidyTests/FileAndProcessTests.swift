@@ -41,7 +41,7 @@ struct FileAndProcessTests {
                 "UserNamespaceRun": "files of subordinate ids",
                 "SnapshotUnpacking": "a step of a script that runs with those ids",
                 "ArchiveRestore": "steps of a script that runs with those ids",
-                "OrphanedChanges": "steps of a script that runs with those ids",
+                "OrphanedLayerCleanup": "steps of a script that runs with those ids",
                 "OriginDirectory": "a step of a script that runs with those ids",
                 "DockerVolumes": "a step of a script that runs with those ids",
             ])

@@ -21,7 +21,7 @@ struct BackupRulesTests {
     }
 
     private func expired(_ rules: BackupRules, _ id: UInt64, _ epoch: UInt64) -> [String] {
-        rules.expired(of: ["p/data"], lineages(id, epoch), keeping: 1).map(\.id)
+        rules.expiredBackups(of: ["p/data"], lineages(id, epoch), keeping: 1).map(\.id)
     }
 
     @Test("a time chooses the newest data that was backed up until then, and an id any backup")
@@ -94,7 +94,8 @@ struct BackupRulesTests {
         func isOwed(made: UInt64, found: UInt64) -> Bool {
             var last = VolumeRecord.BackupStatus()
             (last.time, last.foundTime) = (made, found)
-            return BackupRules.isOwed([BackupSettings()], after: last, at: WallTime(seconds: 1_000)) { _ in 0
+            return BackupRules.isBackupDue([BackupSettings()], after: last, at: WallTime(seconds: 1_000)) {
+                _ in 0
             }
         }
         #expect(isOwed(made: 9_000_000, found: 0) && !isOwed(made: 990, found: 9_000_000))

@@ -68,8 +68,8 @@ final class CopyScene {
         try FileManager.default.createDirectory(atPath: top + "/data", withIntermediateDirectories: true)
         own = try SnapshotStore(.own, of: ["shop/data"], in: paths)
         live = try SnapshotStore(.live, of: ["shop/data"], in: paths)
-        try own.make()
-        try live.make()
+        try own.createDirectories()
+        try live.createDirectories()
     }
 
     deinit { try? FileManager.default.removeItem(atPath: top) }

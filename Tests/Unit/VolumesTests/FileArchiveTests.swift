@@ -32,7 +32,7 @@ struct FileArchiveTests {
                 toFile: "\(top)/\(FileArchive.exportedVariablesName)", atomically: false, encoding: .utf8)
             #expect(try FileArchive(directory: top).encoded() == FileArchive(entries).encoded())
             mkfifo(top + "/a/pipe", 0o600)
-            #expect(FileArchive.obstacle(in: top) == "a/pipe in it is a socket, a pipe or a device")
+            #expect(FileArchive.archivingProblem(in: top) == "a/pipe in it is a socket, a pipe or a device")
         }
     }
 
@@ -41,12 +41,12 @@ struct FileArchiveTests {
         try withDirectory { top in
             for number in 0..<Limits.projectFilesMaximum { close(creat("\(top)/\(number)", 0o644)) }
             truncate(top + "/0", off_t(Limits.projectBytesMaximum))
-            #expect(FileArchive.obstacle(in: top) == nil)
+            #expect(FileArchive.archivingProblem(in: top) == nil)
             truncate(top + "/1", 1)
-            #expect(FileArchive.obstacle(in: top) == "it has more than 64 MiB")
+            #expect(FileArchive.archivingProblem(in: top) == "it has more than 64 MiB")
             truncate(top + "/1", 0)
             close(creat(top + "/more", 0o644))
-            #expect(FileArchive.obstacle(in: top) == "it has more than 10000 files")
+            #expect(FileArchive.archivingProblem(in: top) == "it has more than 10000 files")
         }
     }
 

@@ -27,7 +27,7 @@ final class FileEditsTests {
         try shell("(cd user; \(user)); (cd home; \(home))")
         var edits = FileEdits(from: listing, to: try #require(FileState.all(in: top + "/user", known: [:])))
         for (index, edit) in edits.edits.enumerated() {
-            guard let place = FilePlace(root: top + "/user")?.below(edit.path) else { continue }
+            guard let place = FileLocation(root: top + "/user")?.descendant(edit.path) else { continue }
             edits.edits[index].content = edit.after?.content(place.name, in: place.parent) ?? []
         }
         edits.isTrial = false
@@ -73,7 +73,7 @@ final class FileEditsTests {
     func links() throws {
         #expect(
             try conflicts(edits(user: "echo 2 >sub/c", home: "rm -r sub; ln -s ../outside sub")) == ["sub/c"])
-        #expect(FilePlace(root: top + "/home")?.below("../outside") == nil)
+        #expect(FileLocation(root: top + "/home")?.descendant("../outside") == nil)
     }
 
     @Test("removed and replaced files are set aside")
@@ -141,7 +141,7 @@ final class FileEditsTests {
         arguments: ["echo 2 >a", "rm a"])
     func inUse(_ change: String) throws {
         var edits = try edits(user: change)
-        let inode = try #require(FilePlace(root: top + "/home")?.below("a")?.inode)
+        let inode = try #require(FileLocation(root: top + "/home")?.descendant("a")?.inode)
         for inodes in [[inode], nil] as [Set<UInt64>?] {
             edits.filesInUse.inodes = inodes
             #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["a"])
@@ -149,7 +149,7 @@ final class FileEditsTests {
         try shell("grep -q 1 home/a")
         let maps =
             "1-2 r--s 00000000 fe:10 7   /a b\n3-4 rw-p 00000000 00:00 0\n5-6 rw-s 00000000 00:01 8 /c\n"
-        #expect(FilesInUse.mapped(in: Array(maps.utf8), on: ["254:16"]) == [7])
+        #expect(FilesInUse.mappedInodes(in: Array(maps.utf8), on: ["254:16"]) == [7])
     }
 
     @Test("a mounted file keeps its inode, and no mounted path is removed")

@@ -73,15 +73,19 @@ struct FrozenOrderTests {
         let db = try work("db", ["default/data"], on: "a")
         #expect(spec.frozenVolumes == ["default/data"] && spec.volumesNotPinningHost == ["default/data"])
         for running in ["a", "b", "none"] {
-            let next = FrozenOrders.disarmed(spec, among: [db], on: hosts(running: spec, on: running))
+            let next = FrozenFileOrderRepair.removingFrozenFiles(
+                spec, among: [db], on: hosts(running: spec, on: running))
             #expect(next.files == [file("secrets.key")] && next.launchVersion == spec.launchVersion)
             #expect(next.placement.home == (running == "b" ? "" : "a"))
             #expect(next.volumesNotPinningHost == (running == "b" ? ["default/data"] : []))
-            #expect(FrozenOrders.disarmed(next, among: [db], on: hosts(running: spec, on: running)) == next)
+            #expect(
+                FrozenFileOrderRepair.removingFrozenFiles(
+                    next, among: [db], on: hosts(running: spec, on: running)) == next)
         }
         var leased = db
         leased.placement.data.takesOver = true
-        let next = FrozenOrders.disarmed(spec, among: [leased], on: hosts(running: spec, on: "a"))
+        let next = FrozenFileOrderRepair.removingFrozenFiles(
+            spec, among: [leased], on: hosts(running: spec, on: "a"))
         #expect(next.frozenVolumes.isEmpty && next.placement.home.isEmpty)
     }
 
@@ -89,8 +93,11 @@ struct FrozenOrderTests {
     func withoutOwner() throws {
         let spec = try reader()
         let writer = try reader("data:/data")
-        #expect(FrozenOrders.disarmed(spec, among: [], on: hosts(running: spec, on: "b")) == spec)
-        let next = FrozenOrders.disarmed(writer, among: [], on: hosts(running: writer, on: "b"))
+        #expect(
+            FrozenFileOrderRepair.removingFrozenFiles(spec, among: [], on: hosts(running: spec, on: "b"))
+                == spec)
+        let next = FrozenFileOrderRepair.removingFrozenFiles(
+            writer, among: [], on: hosts(running: writer, on: "b"))
         #expect(next.frozenVolumes.isEmpty && next.placement.home == "b" && next.volumes == ["default/data"])
     }
 

@@ -14,11 +14,11 @@ struct HeldCopyCrashTests {
         let sender = try scene.sender()
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 3)
         record.source = "a"
-        try HeldCopy(of: record.volumes, scene.paths).announce(record, sender.digest)
+        try StoredVolumeCopy(of: record.volumes, scene.paths).stageRecord(record, sender.digest)
         if isCommitted { try scene.transfer(sender.send) }
 
-        #expect(HeldCopy.isUnfinished(record, scene.paths))
-        #expect(try HeldCopy(of: record.volumes, scene.paths).record == (isCommitted ? record : nil))
-        #expect(!HeldCopy.isUnfinished(record, scene.paths))
+        #expect(StoredVolumeCopy.isUnfinished(record, scene.paths))
+        #expect(try StoredVolumeCopy(of: record.volumes, scene.paths).record == (isCommitted ? record : nil))
+        #expect(!StoredVolumeCopy.isUnfinished(record, scene.paths))
     }
 }

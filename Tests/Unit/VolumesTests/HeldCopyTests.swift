@@ -67,14 +67,14 @@ struct HeldCopyTests {
         #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
         let record = VolumeRecord(volumes: ["shop/data"], epoch: 0)
         let later = WallTime.currentSeconds() + 3_601
-        #expect(HeldCopy.abandoned(besides: [], scene.paths).isEmpty)
-        #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
-        #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [scene.copy])
+        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(besides: [record], scene.paths, at: later).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [scene.copy])
 
         let taken = SnapshotStore.directory(.taken, of: record.volumes, in: scene.paths)
         try #require(Durable.rename(scene.copy, to: taken))
-        #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
-        #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [taken])
+        #expect(StoredVolumeCopy.abandonedDirectories(besides: [record], scene.paths, at: later).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [taken])
     }
 
     @Test("an update that is on the disk is finished after a crash")
@@ -89,7 +89,7 @@ struct HeldCopyTests {
         #expect(rename(file, scene.top + "/away") == 0)
         #expect(throws: CommandError.self) { try scene.send() }
         #expect(rename(scene.top + "/away", file) == 0)
-        try scene.receiver().replay()
+        try scene.receiver().replayJournal()
         #expect(try scene.copied() == scene.original())
         #expect(try scene.send() == 0)
     }
@@ -182,7 +182,7 @@ struct HeldCopyTests {
         try FileBytes.overwrite(scene.copy + "/next", with: new.encoded())
         try FileBytes.overwrite(
             scene.copy + "/journal", with: .init(repeating: 3, count: SnapshotIndex.blockBytes))
-        try scene.receiver().replay()
+        try scene.receiver().replayJournal()
         #expect(try scene.copied() == scene.original())
         try scene.write("table", blocks: [4, 3])
         #expect(try scene.send() == 1)

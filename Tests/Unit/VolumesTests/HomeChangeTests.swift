@@ -45,7 +45,7 @@ struct HomeChangeTests {
 
     @Test("a former home retires a restored backup only once the data has a later epoch")
     func restoredAtFormerHome() throws {
-        var local = VolumeController.Local()
+        var local = VolumeController.LocalState()
         local.records = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
         local.lineages = ["shop/data": LineageRecord(adopting: nil, over: 2, nonce: 7)]
         for (epoch, former) in [(2, []), (3, ["shop/data"])] as [(UInt64, [String])] {

@@ -65,7 +65,7 @@ struct PagedIndexTests {
         index.set(2, to: file(blocks: 640_000, fill: 1))
         _ = try index.flush()
         let older = PagedIndex(index.root, in: scene.snapshot)
-        try index.change(2) { $0.node.content[5_000_000] = 2 }
+        try index.updateNode(2) { $0.node.content[5_000_000] = 2 }
         _ = try index.flush()
         let added = try index.references(notIn: older)
         let bytes = try (added.groups + added.pages).map { try index.bytes(of: $0.value).count }
@@ -83,7 +83,7 @@ struct PagedIndexTests {
         index.set(3, to: NamedNode(node: .init(mode: S_IFREG), names: [.init(parent: 2, name: [99])]))
         index.set(4, to: file(blocks: 0, fill: 0, name: "pg_control"))
         _ = try index.flush()
-        let whole = try index.whole()
+        let whole = try index.unpagedIndex()
         #expect(whole.entries.map(\.node) == [1, 1, 2, 4] && index.root.controlFiles == 1)
         #expect(try SnapshotIndex(canonical: whole.encoded()) == whole)
     }

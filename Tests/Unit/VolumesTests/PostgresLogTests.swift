@@ -13,14 +13,14 @@ import Testing
 private final class Cluster {
     static let segmentBytes = 1 << 20
     let scene: CopyScene
-    let live: LiveCluster
+    let live: LivePostgresCluster
     var directory: String { scene.volume + "/pg" }
-    var log: HeldLog { get throws { try HeldLog(of: ["shop/data"], scene.paths) } }
+    var log: StoredPostgresLog { get throws { try StoredPostgresLog(of: ["shop/data"], scene.paths) } }
     var told: UInt64 { VolumeRecords(paths: scene.paths).copies(of: ["shop/data"])[0].time }
 
     init() throws {
         scene = try CopyScene()
-        live = LiveCluster(in: [scene.volume])
+        live = LivePostgresCluster(in: [scene.volume])
         for name in ["global", "pg_wal"] {
             try FileManager.default.createDirectory(
                 atPath: "\(directory)/\(name)", withIntermediateDirectories: true)
@@ -62,7 +62,7 @@ private final class Cluster {
         try scene.send()
         usleep(2_000)
         try meanwhile()
-        try HeldCopy(of: ["shop/data"], scene.paths).publish(record)
+        try StoredVolumeCopy(of: ["shop/data"], scene.paths).commitRecord(record)
     }
 
     @discardableResult

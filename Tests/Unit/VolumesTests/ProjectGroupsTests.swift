@@ -28,7 +28,9 @@ struct ProjectGroupsTests {
     }
 
     private func joined(_ specs: [WorkloadSpec], among hosts: [ViewedHost]? = nil) -> [[String]] {
-        ProjectGroups(among: hosts ?? self.hosts).joinable(specs).map { $0.members.map(\.workload.name) }
+        ProjectGroups(among: hosts ?? self.hosts).joinableGroups(specs).map {
+            $0.members.map(\.workload.name)
+        }
     }
 
     @Test("a service stays apart if its settings say so, or if joining would cost a copy")
@@ -51,8 +53,8 @@ struct ProjectGroupsTests {
         let db = try spec("db") { $0.data.group = "key" }
         let moved = try spec("web") { ($0.home, $0.data.group) = ("b", "key") }
         let apart = try spec("x") { $0.home = "c" }
-        #expect(ProjectGroups.changingHome(among: [db, apart]).isEmpty)
-        #expect(ProjectGroups.changingHome(among: [moved, db, apart]) == [db, moved])
+        #expect(ProjectGroups.specsWithDividedHome(among: [db, apart]).isEmpty)
+        #expect(ProjectGroups.specsWithDividedHome(among: [moved, db, apart]) == [db, moved])
     }
 
     @Test(
@@ -76,7 +78,7 @@ struct ProjectGroupsTests {
             PlacedWorkloadList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) },
             seen: [:], now: 1
         )
-        #expect(view.units(of: group).count == (isLost ? 2 : 1))
+        #expect(view.failoverUnits(of: group).count == (isLost ? 2 : 1))
     }
 
     @Test("a service that is added by itself joins its project before its backup has a key")
@@ -107,7 +109,7 @@ struct ProjectGroupsTests {
         let first = MonotonicTime.current()
         #expect({ schedule.begin(1, retry: .seconds(15), interval: .seconds(9), at: first) }())
         schedule.end(1, hasSucceeded: true, at: first + .seconds(duration))
-        #expect(schedule.next(after: first) == first + .seconds(next))
+        #expect(schedule.nextDueTime(after: first) == first + .seconds(next))
     }
 
     @Test("databases, uploads and large files look like data, and caches, logs and packages don't")
@@ -119,7 +121,7 @@ struct ProjectGroupsTests {
             ("/var/lib/dpkg/status", 9), ("/srv/app.log", 9 << 20), ("/etc/aliases.db", 9),
         ]
         #expect(
-            DataGuess.directories(of: files).map { "\($0.directory) \($0.bytes)" } == [
+            DataDirectoryHeuristic.directories(of: files).map { "\($0.directory) \($0.bytes)" } == [
                 "/app 1", "/srv/u 2097153", "/var/lib/grafana 10", "/var/www/html/uploads 5",
             ])
     }

@@ -11,6 +11,6 @@ struct ResticCommandTests {
             "a warning\nFatal: no such pack\nsome advice\n", "a warning\nno such pack\n",
         ])
     func cause(errorOutput: String) {
-        #expect(ResticCommand.cause(in: errorOutput) == "no such pack")
+        #expect(ResticCommand.errorMessage(in: errorOutput) == "no such pack")
     }
 }

@@ -70,7 +70,7 @@ struct RivalHomesTests {
             return work
         }
         let status: HostStatus? = hosts.first { $0.hostStatus.host == own }?.hostStatus
-        var local = VolumeController.Local()
+        var local = VolumeController.LocalState()
         (local.operated, local.present) = (Set(specs.map(\.workload)), status?.volumes ?? [])
         (local.records, local.lineages) = (
             status?.details.volumeRecords ?? [], status?.details.lineages ?? [:]
@@ -164,7 +164,7 @@ struct RivalHomesTests {
             holder.details.volumeRecords = [copy]
             var gate = VolumeGate(sighting: .init(marker: nil, isEmpty: false))
             (gate.others, gate.epoch) = (
-                VolumeInstance.all(of: "shop/data", on: [holder], besides: "a"), ordered
+                VolumeReplica.all(of: "shop/data", on: [holder], besides: "a"), ordered
             )
             return gate.examine(restored(id: 1), nonce: 9).hold?.reason
         }

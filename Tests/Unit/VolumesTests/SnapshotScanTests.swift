@@ -123,7 +123,9 @@ struct WatchedScanTests {
                 Self.change(volume.scene.volume, volume.scene.top + "/outside", &numbers)
             }
             if round % 7 == 3 {
-                #expect(throws: SnapshotScan.Late.self) { try volume.pass(.init(open: [], deadline: 0)) }
+                #expect(throws: SnapshotScan.DeadlineExceeded.self) {
+                    try volume.pass(.init(open: [], deadline: 0))
+                }
             }
             try volume.pass()
             guard numbers.next() % 4 > 0 else { continue }
@@ -153,7 +155,8 @@ struct WatchedScanTests {
             repeat {
                 count += 1
                 let deadline = count % 2 == 0 ? MonotonicTime.millisecondsExcludingSuspend() + 1 : nil
-                do { _ = try volume.scan.run(.init(open: [], deadline: deadline)) } catch is SnapshotScan.Late
+                do { _ = try volume.scan.run(.init(open: [], deadline: deadline)) } catch is SnapshotScan
+                    .DeadlineExceeded
                 {}
             } while end.wait(timeout: .now()) == .timedOut
             try volume.pass()
@@ -199,7 +202,7 @@ struct WatchedScanTests {
         link(volume["a/2"], volume["b/second"])
         let nameless = open(volume["b/second"], O_WRONLY | O_CLOEXEC)
         unlink(volume["b/second"])
-        let written = try #require(OpenFiles.written(by: [getpid()]))
+        let written = try #require(OpenFiles.inodesOpenForWriting(by: [getpid()]))
         #expect(written.contains(volume.inode("a/2")))
         for _ in 0..<2 {
             #expect(FileBytes.write([1], to: nameless))
@@ -315,18 +318,18 @@ struct BusyFileTests {
     @Test("files are cloned from two thirds of the pause on, and no pause is tried beyond twice its length")
     func forecast() {
         var forecast = PauseForecast(limit: 900)
-        forecast.note(1, named: Array("log".utf8), on: 1, took: 44)
-        forecast.note(2, named: Array("table".utf8), on: 1, took: 555)
+        forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 44)
+        forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 555)
         #expect(forecast.slowFiles(on: 1).isEmpty)
-        forecast.note(2, named: Array("table".utf8), on: 1, took: 556)
+        forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 556)
         #expect(
             forecast.slowFiles(on: 1) == [2] && forecast.slowFiles(on: 2).isEmpty
                 && forecast.slowFiles(on: nil).isEmpty)
-        forecast.note(3, named: Array("ibdata".utf8), on: 1, took: 1_200)
-        #expect(forecast.overrun(cloning: []) == nil)
-        forecast.note(1, named: Array("log".utf8), on: 1, took: 45)
-        #expect(forecast.overrun(cloning: [])?.what.contains("ibdata") == true)
-        #expect(forecast.slowFiles(on: 1) == [1, 2, 3] && forecast.overrun(cloning: [3]) == nil)
+        forecast.recordReadTime(3, named: Array("ibdata".utf8), on: 1, took: 1_200)
+        #expect(forecast.overrunError(cloning: []) == nil)
+        forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 45)
+        #expect(forecast.overrunError(cloning: [])?.what.contains("ibdata") == true)
+        #expect(forecast.slowFiles(on: 1) == [1, 2, 3] && forecast.overrunError(cloning: [3]) == nil)
     }
 
     @Test(
@@ -346,7 +349,7 @@ struct BusyFileTests {
         let blocks = [UInt8](repeating: 1, count: 1_000)
         try volume.scene.write("table", blocks: blocks)
         try volume.pass()
-        #expect((volume.scan.overrun?.what.contains("table") == true) == !canClone)
+        #expect((volume.scan.overrunError?.what.contains("table") == true) == !canClone)
         try volume.scene.write("table", blocks: [2, 3])
         let paused = FileBytes.read(volume["table"])
         try volume.pass(.init(deadline: .max))

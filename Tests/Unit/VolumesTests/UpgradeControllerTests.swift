@@ -50,14 +50,14 @@ struct UpgradeControllerTests {
 
     /// - Parameter failing: the positions of the steps that fail.
     private func run(failing: Set<Int>, takesLeaders: Bool = true) -> (
-        host: Host, end: Controller.End, steps: [Controller.Step]
+        host: Host, end: Controller.UpgradeResult, steps: [Controller.Step]
     ) {
         var controller = Controller(source: .package, running: [.node, .runner], takesLeaders: takesLeaders)
         var (host, steps) = (Host(), [Controller.Step]())
         while let step = controller.step, steps.count < 100 {
             let fails = failing.contains(steps.count)
             let outcome = host.carryOut(step, fails: fails)
-            controller.take(fails ? .failed(Fault(number: steps.count)) : outcome)
+            controller.recordOutcome(fails ? .failed(Fault(number: steps.count)) : outcome)
             steps.append(step)
         }
         return (host, controller.end, steps)

@@ -50,7 +50,7 @@ import Workloads
                 guard let page = try? IndexPage(canonical: bytes) else { return }
                 precondition((try? IndexPage(canonical: page.encoded())) == page)
                 guard let named = try? NamedNode(parts: page.rows.map(\.value)) else { return }
-                precondition((try? NamedNode(parts: named.parts(1))) == named)
+                precondition((try? NamedNode(parts: named.encodedParts(1))) == named)
                 _ = named.node.changedBlocks(since: nil)
             }
         ),
@@ -134,7 +134,7 @@ import Workloads
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
         let named = NamedNode(
             node: try #require(Self.index().nodes[3]), names: [.init(parent: 1, name: [97])])
-        let page = IndexPage(rows: [.init(key: .init(node: 3), value: named.parts(3)[0])])
+        let page = IndexPage(rows: [.init(key: .init(node: 3), value: named.encodedParts(3)[0])])
         try Mutations.check("index-page", of: Self.properties, from: [page.encoded()])
         let root = IndexRoot(volumes: ["data": 1], nodes: 3, bytes: 5, groups: page)
         try Mutations.check("index-root", of: Self.properties, from: [root.encoded()])
@@ -169,7 +169,7 @@ import Workloads
         for name in ["..", "a/b", ""] {
             let named = NamedNode(
                 node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: Array(name.utf8))])
-            #expect((try? NamedNode(parts: named.parts(2))) == nil, "\(name)")
+            #expect((try? NamedNode(parts: named.encodedParts(2))) == nil, "\(name)")
             #expect((try? IndexRoot(canonical: IndexRoot(volumes: [name: 1]).encoded())) == nil, "\(name)")
         }
     }

@@ -9,12 +9,12 @@
 //               /access       the logins and the proxy for `update:`; see `RegistryAccess`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       incomplete transfers
-//               /changes      workloads' changes to their images' files; see `ImageChanges` and `OrphanedChanges`
+//               /changes      workloads' changes to their images' files; see `ImageChanges` and `OrphanedLayerCleanup`
 //   STATE/volumes/NAMESPACE/NAME      a volume; for a bind mount on its original host, a link to the user's directory
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy
 //                /.keys               see `BackupKey`
-//                /.backups            see `HeldRepository`
+//                /.backups            see `HostedRepository`
 //   STATE/lineage/NAMESPACE/NAME      a `LineageRecord` for each volume
 //   STATE/origins/NAMESPACE/NAME      the `FileListing` of a bind mount's directory, from when its data moved away
 

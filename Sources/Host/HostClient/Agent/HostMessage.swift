@@ -55,7 +55,7 @@ package enum HostMessage: Equatable {
     case log(volume: String, hasLineages: Bool = false)
     /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
-    /// Opens a backup repository on the peer (`HeldRepository`). After `done`, each request is sent as a head and a body, and is
+    /// Opens a backup repository on the peer (`HostedRepository`). After `done`, each request is sent as a head and a body, and is
     /// answered with `bytes`.
     case repository(volume: String, keyID: String)
     /// Carries a `SiteExchange.Message`. The response is `bytes` with another such message.

@@ -13,9 +13,9 @@ package struct HostQuery: Equatable {
         case exec, run
         // A query with a single response, handled by `ClosedPorts`.
         case ports
-        // A query with a single response, handled by `OwnFiles`.
+        // A query with a single response, handled by `ContainerLayerData`.
         case ownFiles
-        // A request that carries a `DataDiscard`.
+        // A request that carries a `DataDiscardRequest`.
         case discard
         // A query with a single response, handled by `RunRecords`.
         case runs

@@ -52,7 +52,7 @@ extension DomainHosts {
         var entry = BatchEntry(
             .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)
         entry.hostKeyID = keyID
-        if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRun(of: name) }
+        if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRunnerStart(of: name) }
         guard try submitBatch([entry]) else { throw CommandError.concurrentChange(of: "the host \(name)") }
         return settings
     }

@@ -99,7 +99,7 @@ extension DomainHosts {
         guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
         let view = VolumeView(
             try placedWorkloads(), hosts: try allHosts(), seen: [:], now: WallTime.currentSeconds())
-        return groups.flatMap(view.units)
+        return groups.flatMap(view.failoverUnits)
     }
 
     /// Returns the group that uses a volume.

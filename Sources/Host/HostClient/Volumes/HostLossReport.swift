@@ -212,7 +212,7 @@ extension HostLossReport.Row {
                 view.hosts.count(where: \.isAlive) < 2 || line.group?.home.isEmpty == true
                 ? "its copies need another host: mesh invite"
                 : view.hosts.contains {
-                    $0.hostStatus.host != lost && line.group?.fits($0.hostStatus) == true
+                    $0.hostStatus.host != lost && line.group?.meetsConditions($0.hostStatus) == true
                 }
                     ? "its copy does not exist yet: see mesh volume list" : VolumeGroup.placementAdvice
         default: break

@@ -187,8 +187,8 @@ package struct PendingWorkload {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
             ["\($0.host), which is not responding, has a copy that \(copies.wording(of: $0))"]
         }
-        guard let copy = copies.living(but: work.homeHost), copy.lacking.isEmpty else {
-            let partial: [String]? = copies.acceptable(but: work.homeHost).map {
+        guard let copy = copies.newestOnLiveHost(but: work.homeHost), copy.lacking.isEmpty else {
+            let partial: [String]? = copies.bestAcceptableCopy(but: work.homeHost).map {
                 [
                     "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.wording(of: $0)); "
                         + "to start the service there, with that volume empty: "

@@ -54,14 +54,14 @@ package struct TakeoverReport {
         }) {
             text = "no takeover: no host besides \(group.home) has an operator key for it"
             fix = "give another host a key: mesh trust operator-key"
-        } else if let copy = try hosts.volumeView().successor(of: group), let held = copy.held {
+        } else if let copy = try hosts.volumeView().failoverCopy(of: group), let held = copy.held {
             isReady = true
             text =
                 "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
         } else if let host = others.map(\.hostStatus).first(where: {
             !$0.details.copies(of: group.volumes).isEmpty
         }),
-            let obstacle = group.obstacle(on: host)
+            let obstacle = group.startFailureReason(on: host)
         {
             text = "no takeover now: \(host.host) has the copy, but can't start the service: \(obstacle)"
             fix = "fix the problem on that host"

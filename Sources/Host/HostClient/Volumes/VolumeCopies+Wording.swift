@@ -25,7 +25,7 @@ extension VolumeCopies {
     }
 
     /// Parses the maximum age of a copy that the user accepts.
-    package static func consent(toAge text: String) throws(CommandError) -> Succession.Consent {
+    package static func consent(toAge text: String) throws(CommandError) -> ManualFailoverPlan.Consent {
         if text == anyAge { return .older(seconds: nil) }
         let duration = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.duration(text)

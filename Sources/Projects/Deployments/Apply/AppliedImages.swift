@@ -42,22 +42,22 @@ package enum AppliedImages {
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
-                } else if let taken = store.takenImage(name, for: configuration.workload),
+                } else if let taken = store.dockerImportedImage(name, for: configuration.workload),
                     taken.digest != store.image(name)?.digest,
-                    [nil, taken.digest].contains(store.standingDigest(of: name, in: configuration.workload))
+                    [nil, taken.digest].contains(store.deployedDigest(of: name, in: configuration.workload))
                 {
-                    (digests[name], origins[name.fullName]) = store.order(
+                    (digests[name], origins[name.fullName]) = store.digestForOrder(
                         of: taken, named: name, after: standing)
                     (health, isPinned) = (taken.healthCheck, true)
-                } else if !pulls, let digest = store.standingDigest(of: name, in: configuration.workload) {
+                } else if !pulls, let digest = store.deployedDigest(of: name, in: configuration.workload) {
                     digests[name] = digest
                     health = healthCheck(digest, name)
                 } else {
                     let image =
                         if let known = store.image(name) { known } else if pulls {
-                            try store.bringFromAnywhere(ImageSource(of: name), as: name)
+                            try store.fetchFromAnySource(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
-                    let ordered = image.map { store.order(of: $0, named: name, after: standing) }
+                    let ordered = image.map { store.digestForOrder(of: $0, named: name, after: standing) }
                     (digests[name], origins[name.fullName]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
                         $0.healthCheck ?? healthCheck($0.digest, name)
@@ -89,12 +89,12 @@ package enum AppliedImages {
         if !followed.isEmpty { access.suspendSweeps() }
         return Set(followed).filter { $0.digest == nil }.sorted { $0.fullName < $1.fullName }.compactMap {
             name in
-            do { try access.keep(for: name) } catch {
+            do { try access.store(for: name) } catch {
                 return
                     "warning: cannot save the login for updates of \(name.shortName): "
                     + "\(CommandError(error).what)"
             }
-            guard TagProbe.ask(for: name, paths) == .refused else { return nil }
+            guard TagProbe.queryDigest(for: name, paths) == .refused else { return nil }
             return
                 "warning: updates of \(name.shortName) will fail because its registry requires a login: "
                 + "mesh image pull --login USER \(name.shortName)"

@@ -44,7 +44,7 @@ package enum AppliedSites {
             ? nil : try RunnerClient.connectIfWorkloadsExist(directories)
         if let runner { try ClaimChecks.refuse(workloads, removing: removed, runner) }
         guard !routes.isEmpty else { return workloads }
-        let standing: [SitePlan.Route] = try runner.map { try SitePlan.standing($0).routes } ?? []
+        let standing: [SitePlan.Route] = try runner.map { try SitePlan.currentRoutes($0).routes } ?? []
         try refuseConflicts(&routes, with: standing.filter { !removed.contains($0.workload) }, &workloads)
         for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
             [$0.call, $0.login].compactMap { $0 }
@@ -114,7 +114,7 @@ package enum AppliedSites {
             site.contents[key] = String(decoding: bytes.filter { $0 != 13 && $0 < 128 }, as: UTF8.self)
         }
         for key in ["certificate", "trust"]
-        where site.contents[key].map({ CertificateFacts(pem: $0) == nil }) == true {
+        where site.contents[key].map({ X509Summary(pem: $0) == nil }) == true {
             throw CommandError("\(site.files[key] ?? key) contains no certificate", fix: "specify a PEM file")
         }
         try checkOwnCertificate(of: site, paths)
@@ -125,7 +125,7 @@ package enum AppliedSites {
     /// reject its whole config.
     private static func checkOwnCertificate(of site: Site, _ paths: MeshPaths) throws {
         guard let certificate = site.contents["certificate"], let key = site.contents["key"],
-            let facts = CertificateFacts(pem: certificate)
+            let facts = X509Summary(pem: certificate)
         else { return }
         let file = site.files["certificate"] ?? ""
         let keyFile = site.files["key"] ?? ""
@@ -196,7 +196,7 @@ package enum AppliedSites {
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
         let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))
         var report = try SiteReport(runner)
-        try report.request(
+        try report.requestCertificates(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
             isForced: false)
         let rows = try report.wait(grace: graceMilliseconds, timeout: timeoutMilliseconds) {
@@ -205,8 +205,8 @@ package enum AppliedSites {
         for (workload, rows) in Dictionary(grouping: rows, by: \.route.workload).sorted(by: {
             $0.key < $1.key
         }) {
-            for (state, rows) in SiteReport.grouped(rows) {
-                let addresses = SiteReport.addresses(rows)
+            for (state, rows) in SiteReport.groupedByState(rows) {
+                let addresses = SiteReport.addressSummary(rows)
                 switch state {
                 case .served, .endangered:
                     outcomes.add(

@@ -83,12 +83,12 @@ package struct ComposeNeeds {
             where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
                 && seen.insert(name).inserted
             {
-                guard let digest = store.standingDigest(of: name, in: workload.spec.workload),
-                    digest != store.takenImage(name, for: workload.spec.workload)?.digest
+                guard let digest = store.deployedDigest(of: name, in: workload.spec.workload),
+                    digest != store.dockerImportedImage(name, for: workload.spec.workload)?.digest
                 else {
                     continue
                 }
-                do throws(CommandError) { try store.follow(digest, as: name) } catch {
+                do throws(CommandError) { try store.adoptDigest(digest, as: name) } catch {
                     Notices.send(
                         "mesh: cannot fetch the deployed image of \(name.shortName), "
                             + "so a different version may replace it: \(error.what)\n"

@@ -74,9 +74,9 @@ package enum IgnoredSettings {
                     fix: "write copies: 2 instead of takeover")
             ]
         }
-        let mounts = UnnamedMount.all(of: workload.configuration, workload.spec, paths)
+        let mounts = UnprotectedMount.all(of: workload.configuration, workload.spec, paths)
         guard mounts.isEmpty, workload.dataVolumes.isEmpty else {
-            return mounts.map { ConfigurationError("\(subject) on \($0.wording)", fix: $0.advice) }
+            return mounts.map { ConfigurationError("\(subject) on \($0.displayText)", fix: $0.advice) }
         }
         return [
             ConfigurationError(

@@ -82,7 +82,7 @@ struct ImageBuilds {
             let check = bases[base]?.image?.healthCheck
         {
             image.healthCheck = check
-            try store.give(name, to: image)
+            try store.assignName(name, to: image)
         }
     }
 

@@ -92,7 +92,7 @@ package struct KnownProjects {
     /// The volumes of all hosts, as `NAMESPACE/NAME`.
     package func volumes() throws(CommandError) -> Set<String> {
         let hosts: [DomainHosts.Host] = try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []
-        return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.title))
+        return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
     }
 
     // MARK: Records

@@ -192,7 +192,7 @@ package struct DockerVolumes {
     ///
     /// - Returns: the digest of the copied files.
     package func copy(_ name: String, to volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
-        try volume.refuseMounted()
+        try volume.requireNoMounts()
         let home: String = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(home, in: paths)
         // The leading dot prevents a collision, because no volume name starts with one.
@@ -233,7 +233,9 @@ package struct DockerVolumes {
         }
         // Filter out directories, including mount points that docker created, because `docker diff` lists them along with files.
         let directories = Set(changed.map(FilePath.directory(of:)) + container.mounts.map(\.target))
-        return DataGuess.directories(of: changed.filter { !directories.contains($0) }.map { ($0, 1) }).map(
+        return DataDirectoryHeuristic.directories(
+            of: changed.filter { !directories.contains($0) }.map { ($0, 1) }
+        ).map(
             \.directory)
     }
 

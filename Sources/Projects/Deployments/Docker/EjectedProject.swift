@@ -152,7 +152,7 @@ package struct EjectedProject {
         let own = ImageHost.ownName(paths) ?? ""
         _ = try GroupMove(group, to: own, domain)
         let hostStatus = try HostDuty.hostStatus(of: own, domain)
-        guard group.candidates(among: try domain.allHosts()).contains(own) else {
+        guard group.copyCandidates(among: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
                     + (try group.objection(to: hostStatus, domain)),
@@ -177,7 +177,7 @@ package struct EjectedProject {
         guard let view = try domain?.volumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
             guard let stale = StaleDirectory(DirectoryMark.all(of: path, paths), view),
-                !binds.contains(where: { $0.volume.title == stale.volume })
+                !binds.contains(where: { $0.volume.qualifiedName == stale.volume })
             else { continue }
             let volume = ManagedVolume(stale.volume, in: paths)
             if stale.host == view.list.host, volume.linkTarget == nil, volume.namespace == plan.namespace {
@@ -197,9 +197,10 @@ package struct EjectedProject {
                 case .path(let path)? = service.configuration.image.volumes.first(where: {
                     $0.target == mount.target
                 })?.source,
-                path.hasSuffix(mount.subpath), !binds.contains(where: { $0.volume.title == volume.title })
+                path.hasSuffix(mount.subpath),
+                !binds.contains(where: { $0.volume.qualifiedName == volume.qualifiedName })
             else { continue }
-            let group: VolumeGroup? = distantGroup(of: volume.title)
+            let group: VolumeGroup? = distantGroup(of: volume.qualifiedName)
             let root = String(path.dropLast(mount.subpath.count))
             if group == nil, let used = volume.linkTarget, FileStatus(used) != nil,
                 FilePath.resolved(used) != FilePath.resolved(root)
@@ -211,7 +212,7 @@ package struct EjectedProject {
                 )
             }
             guard
-                try group.map({ try mayGather(volume.title, $0) })
+                try group.map({ try mayGather(volume.qualifiedName, $0) })
                     ?? (FileStatus(volume.directory, followsLink: false)?.isLink == false)
             else { continue }
             binds.append((volume, root, group))

@@ -7,13 +7,13 @@ import Identity
 import Workloads
 
 package struct EditAdvice {
-    private let bind: MovedBind
+    private let bind: RelocatedBindMount
     /// The service's mount for the directory, or nil if no service mounts it yet.
     private let mount: Mount?
     private let here: String
 
     /// - Parameter here: this host's name; empty on a standalone host.
-    package init(_ bind: MovedBind, _ mount: Mount?, here: String) {
+    package init(_ bind: RelocatedBindMount, _ mount: Mount?, here: String) {
         (self.bind, self.mount, self.here) = (bind, mount, here)
     }
 
@@ -46,13 +46,13 @@ package struct EditAdvice {
             }
     }
 
-    package func refusal(of edits: MovedBind.Edits) -> CommandError {
+    package func refusal(of edits: RelocatedBindMount.Edits) -> CommandError {
         let (what, fix): (String, String) = problem(with: edits)
         return CommandError(what + "; nothing was changed", fix: fix)
     }
 
     /// Describes the most serious reason for which these edits are blocked.
-    package func problem(with edits: MovedBind.Edits) -> (what: String, fix: String) {
+    package func problem(with edits: RelocatedBindMount.Edits) -> (what: String, fix: String) {
         guard edits.obstacle.isEmpty else {
             return (
                 "the edits of \(bind.paths(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",

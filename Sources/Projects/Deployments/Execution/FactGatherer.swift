@@ -139,8 +139,8 @@ struct FactGatherer {
         case .backupKey(let id, let volume):
             var settings = BackupSettings()
             settings.keyID = id
-            return .text(BackupKey.held(settings, of: volume, paths)?.text)
-        case .lastBackupKey(let volumes): return .text(BackupKey.last(of: volumes, paths)?.text)
+            return .text(BackupKey.storedKey(settings, of: volume, paths)?.text)
+        case .lastBackupKey(let volumes): return .text(BackupKey.lastSavedKey(of: volumes, paths)?.text)
         case .formerOrder(let name, let scope):
             return .order(try hosts(of: scope)?.order(of: name, former: true))
         case .configuration(let text, let source):

@@ -137,9 +137,9 @@ package struct PlanExecutor {
         case .project(let step): try source?.perform(step, &outcomes)
         case .makeDirectory(let path): try OriginDirectory.make(path, paths)
         case .storeKey(let key, let volumes, let notice):
-            try BackupKey(text: key).keep(for: volumes, paths)
+            try BackupKey(text: key).save(for: volumes, paths)
             if let notice { Notices.send("mesh: \(notice)\n") }
-        case .storeDirectory(_, let digest): try ProjectStore(paths).keep(archives[digest] ?? [], as: digest)
+        case .storeDirectory(_, let digest): try ProjectStore(paths).store(archives[digest] ?? [], as: digest)
         case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
         case .offerFiles(let archives, let isForManagers): offer(archives, isForManagers: isForManagers)
         case .place(let orders, let scope):
@@ -171,11 +171,11 @@ package struct PlanExecutor {
         case .discardData(let data, nil): remarks += try data.perform(directories)
         case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
         case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
-        case .sweepArchives(let specs): ProjectStore(paths).sweep(after: specs)
+        case .sweepArchives(let specs): ProjectStore(paths).removeUnreferenced(after: specs)
         case .removeFiles(let specs):
             GrantedFiles.removeSecrets(of: specs, in: paths)
-            ProjectStore(paths).sweep(after: specs)
-            RegistryAccess(paths).sweep(after: specs)
+            ProjectStore(paths).removeUnreferenced(after: specs)
+            RegistryAccess(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
         case .fail(let name, let text, let fix): outcomes.fail(name, text, fix: fix)
         case .remark(let line): remarks.append(line)
@@ -268,7 +268,7 @@ extension PlanRefusal {
     func error(_ paths: MeshPaths) -> CommandError {
         switch self {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
-        case .noHome(let reason, let spec): reason.wording(for: spec)
+        case .noHome(let reason, let spec): reason.commandError(for: spec)
         case .blockedEdits(let edits, let bind, let mount):
             EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "").refusal(of: edits)
         case .alertsNeedManager:

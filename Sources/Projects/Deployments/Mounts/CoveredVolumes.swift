@@ -20,7 +20,7 @@ package enum CoveredVolumes {
                 !mount.isBackedByImplicitVolume
                     || mounts.contains { $0.target == mount.target && $0.source == .named(mount.volume) }
             }
-            return UnnamedMount.all(of: before, unstated, paths).compactMap { mount in
+            return UnprotectedMount.all(of: before, unstated, paths).compactMap { mount in
                 guard case .declaredByImage(let target) = mount,
                     mounts.contains(where: { $0.target == target }),
                     !shared.contains(target)

@@ -31,7 +31,7 @@ package struct DataWarnings {
         self.paths = paths
         guard !self.workloads.isEmpty else { return }
         standing = StoredOrders.specs(in: paths)
-        stored = Set(ManagedVolume.all(in: paths).map(\.title))
+        stored = Set(ManagedVolume.all(in: paths).map(\.qualifiedName))
         for host in (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [] {
             stored.formUnion(
                 host.hostStatus.volumes + host.hostStatus.details.volumeRecords.flatMap(\.volumes))

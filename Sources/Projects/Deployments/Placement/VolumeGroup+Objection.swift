@@ -7,7 +7,8 @@ import Placement
 extension VolumeGroup {
     package func objection(to status: HostStatus, _ hosts: DomainHosts) throws -> String {
         if try !HostDuty.isAlive(status.host, hosts) { return "the host is not responding" }
-        if !isUnderstood(by: status) { return "the host's mesh release cannot move volumes" }
-        return fits(status) ? "it is \(status.duty.rawValue)" : "the service's hosts: setting excludes it"
+        if !isSupported(by: status) { return "the host's mesh release cannot move volumes" }
+        return meetsConditions(status)
+            ? "it is \(status.duty.rawValue)" : "the service's hosts: setting excludes it"
     }
 }

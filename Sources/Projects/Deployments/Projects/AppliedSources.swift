@@ -88,7 +88,7 @@ package struct AppliedSources {
         /// Stores the archive. A failure is returned as a warning instead of thrown, because it shouldn't keep a service from starting.
         package func keep(in paths: MeshPaths) -> String? {
             do throws(CommandError) {
-                try ProjectStore(paths).keep(bytes, as: FileArchive.digest(of: bytes))
+                try ProjectStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
             } catch {
                 return AppliedSources.warning(error)
             }

@@ -121,7 +121,7 @@ package struct ProjectSender {
             }
             guard isReadOnly[path] == true || !isWritten else { continue }
             let status: FileStatus? = FileStatus(path)
-            let obstacle: String? = status?.isDirectory == true ? FileArchive.obstacle(in: path) : nil
+            let obstacle: String? = status?.isDirectory == true ? FileArchive.archivingProblem(in: path) : nil
             if status != nil, obstacle == nil {
                 sources.append((isReadOnly[path] == true ? .kept : .seed, path, IgnoredFiles("")))
             } else if isReadOnly[path] == true, !isWritten {

@@ -154,7 +154,7 @@ struct BindOrigins {
         }
         origin?.host = host
         let free: Bool = homes.hosts(of: group.volumes) == nil && !isStored(group.volumes)
-        homes.note(mount.isBackedByImplicitVolume ? [volume] : free ? group.volumes : [], on: host)
+        homes.recordHome(mount.isBackedByImplicitVolume ? [volume] : free ? group.volumes : [], on: host)
         return origin
     }
 
@@ -215,7 +215,9 @@ struct BindOrigins {
             spec.placement.conditions.allSatisfy(status.meets)
         else { return nil }
         guard !hasContent(mount, of: spec) else { return here }
-        guard group.fits(status), homes.project(of: spec.workload)?.fits(status) != false else { return nil }
+        guard group.meetsConditions(status),
+            homes.project(of: spec.workload)?.meetsConditions(status) != false
+        else { return nil }
         let fixed: Set<String>? =
             homes.hosts(of: group.volumes) ?? homes.projectHome(of: spec.workload, view).map { [$0] }
         if !draft.exists(path), !path.isWithin(path: spec.directory) {

@@ -29,7 +29,7 @@ struct EditDelivery {
                 guard let directory = directory(of: mount, checkout: checkout(spec)),
                     seen.insert(volume).inserted,
                     isElsewhere(volume, than: directory, home: spec.placement.home),
-                    case let bind = MovedBind(
+                    case let bind = RelocatedBindMount(
                         volume: volume, directory: directory, home: scope == .host ? "" : spec.placement.home,
                         workload: spec.workload),
                     case .edits(let edits)? = draft.ask(.edits(bind))
@@ -62,7 +62,9 @@ struct EditDelivery {
         return !marks.contains { $0.marker != nil && $0.marker?.id == record.lineage?.id }
     }
 
-    private func deliver(_ edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount) throws(PlanRefusal) {
+    private func deliver(_ edits: RelocatedBindMount.Edits, of bind: RelocatedBindMount, _ mount: Mount)
+        throws(PlanRefusal)
+    {
         draft.plan.notes += warnings(
             about: edits, of: bind, mount, isNew: draft.facts[scope]?.orders[bind.workload] == nil)
         if !(edits.files + edits.differing).isEmpty { draft.volumesWithOtherFiles.insert(bind.volume) }
@@ -83,7 +85,9 @@ struct EditDelivery {
     /// Returns the warnings and notes about a bind mount's edits.
     ///
     /// - Parameter isNew: whether the workload has no deployment order yet.
-    private func warnings(about edits: MovedBind.Edits, of bind: MovedBind, _ mount: Mount, isNew: Bool)
+    private func warnings(
+        about edits: RelocatedBindMount.Edits, of bind: RelocatedBindMount, _ mount: Mount, isNew: Bool
+    )
         -> [String]
     {
         var lines: [String] = []
@@ -96,7 +100,7 @@ struct EditDelivery {
         if edits.isTooLarge {
             lines.append(
                 "warning: edits of \(bind.directory) don't reach \(bind.service), because it has more than"
-                    + " \(MovedBind.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
+                    + " \(RelocatedBindMount.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
             )
         }
         if !edits.differing.isEmpty {
@@ -113,7 +117,7 @@ struct EditDelivery {
     }
 }
 
-extension MovedBind.Edits {
+extension RelocatedBindMount.Edits {
     /// Whether the volume's home host couldn't compare its files, and no file is known to have been edited.
     fileprivate var isUncompared: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

@@ -191,7 +191,9 @@ struct Rollout {
             if draft.defect == .choosesHomesByMember {
                 homes = VolumeHomes(standing: view.list.works, applied: [spec])
             }
-            do throws(HomeChoice.Refusal) { try HomeChoice(view).settle(&spec, former: old, &homes) } catch {
+            do throws(HomeHostSelector.Refusal) {
+                try HomeHostSelector(view).assignHome(&spec, former: old, &homes)
+            } catch {
                 throw .noHome(error, spec)
             }
         }
@@ -379,7 +381,7 @@ struct Rollout {
                 domain.placer.hostResponses(to: name).contains(where: {
                     $0.host == group.home && $0.verdict == .refuses
                 }),
-                let next = try? HomeChoice(domain.view).choose(
+                let next = try? HomeHostSelector(domain.view).chooseHost(
                     for: HomeGroup(group.members.map(\.spec)), but: refused)
             else { return nil }
             return refused.contains(next) ? nil : next

@@ -38,8 +38,8 @@ struct RemovalPlanner {
 
     func plan(_ data: ServiceData) throws(PlanRefusal) {
         let specs: [WorkloadSpec] = facts.specs.filter { names.contains($0.workload) }
-        var (early, last): (DataDiscard, DataDiscard) = (
-            DataDiscard(owners: names), DataDiscard(owners: names)
+        var (early, last): (DataDiscardRequest, DataDiscardRequest) = (
+            DataDiscardRequest(owners: names), DataDiscardRequest(owners: names)
         )
         if data.removesAnonymous, !specs.isEmpty {
             early.removesImageVolumes = true
@@ -122,7 +122,7 @@ struct RemovalPlanner {
 
     /// Throws if a host that may have the data can't delete it, because the data would reappear at the next `up`. Any host may
     /// have a replica of a workload's state.
-    private func refuseUnreachable(_ data: DataDiscard) throws(PlanRefusal) {
+    private func refuseUnreachable(_ data: DataDiscardRequest) throws(PlanRefusal) {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
             let volume: String? = data.removedVolumes.first { has(host, anyOf: [$0]) }
@@ -149,7 +149,7 @@ struct RemovalPlanner {
         }
     }
 
-    private func add(_ data: DataDiscard) {
+    private func add(_ data: DataDiscardRequest) {
         draft.add(.discardData(data, host: nil))
         for host in otherHosts {
             let status: HostStatus = host.hostStatus

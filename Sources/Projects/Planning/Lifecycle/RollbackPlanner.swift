@@ -55,9 +55,9 @@ struct RollbackPlanner {
                 return spec
             }
         }
-        let choice = HomeChoice(domain.view)
-        do throws(HomeChoice.Refusal) { return try choice.settle(returning: versions) } catch {
-            let refused: WorkloadSpec? = versions.first { (try? choice.settle(returning: [$0])) == nil }?
+        let choice = HomeHostSelector(domain.view)
+        do throws(HomeHostSelector.Refusal) { return try choice.assignHome(returning: versions) } catch {
+            let refused: WorkloadSpec? = versions.first { (try? choice.assignHome(returning: [$0])) == nil }?
                 .earlier
             throw .noHome(error, refused ?? first)
         }

@@ -37,7 +37,7 @@ package indirect enum PlannedOperation {
     /// Sends archives, by their digests, to the hosts that may run their workloads, or to the managers.
     case offerFiles([String: [WorkloadName]], isForManagers: Bool)
     /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
-    case deliverEdits(MovedBind)
+    case deliverEdits(RelocatedBindMount)
     /// Submits deployment orders to the runner, which accepts all of them or none.
     case place([PlannedOrder], OrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
@@ -53,7 +53,7 @@ package indirect enum PlannedOperation {
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
     case awaitNeed(StartDependency, OrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
-    case discardData(DataDiscard, host: String?)
+    case discardData(DataDiscardRequest, host: String?)
     /// Waits until no host's status lists these volumes.
     case awaitDiscard([String])
     /// Removes the file archives that only these replaced specs referred to.

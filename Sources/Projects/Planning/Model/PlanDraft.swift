@@ -71,7 +71,7 @@ final class PlanDraft {
             of: all.filter { !$0.placement.home.isEmpty })
         // Keep the key of a workload whose home host is changing, because a new key would reissue its stale deployment order and
         // hide it from the agent that repairs it.
-        for spec in ProjectGroups.changingHome(among: current) where keys[spec.workload] == "" {
+        for spec in ProjectGroups.specsWithDividedHome(among: current) where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
         }
         return keys

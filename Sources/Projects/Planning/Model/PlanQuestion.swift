@@ -15,7 +15,7 @@ package enum PlanQuestion: Hashable {
     /// The volume markers of a path and of its parent directories; answered by `marks`.
     case marks(String)
     /// The user's undelivered edits in a bind mount's directory; answered by `edits`.
-    case edits(MovedBind)
+    case edits(RelocatedBindMount)
     /// A regular file that can be embedded in a deployment order, unless a symbolic link points outside `confinement`; answered
     /// by `files`.
     case file(String, confinement: String?)
@@ -88,7 +88,7 @@ package indirect enum PlanAnswer {
     case text(String?)
     case path(PathState)
     case marks([DirectoryMark])
-    case edits(MovedBind.Edits)
+    case edits(RelocatedBindMount.Edits)
     case pathOwners(PathOwners)
     /// The requested files, or empty if they are missing, unreadable or too large.
     case files([EmbeddedFile])

@@ -90,7 +90,7 @@ struct Launch {
     }
 
     /// Discards an instance's changes to its image's files. `mesh` sets aside the volumes that the image declares, and removes
-    /// the rest (`OrphanedChanges`).
+    /// the rest (`OrphanedLayerCleanup`).
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"

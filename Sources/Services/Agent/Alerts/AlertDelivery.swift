@@ -24,7 +24,7 @@ package enum AlertDelivery {
         let hex = getenv(AlertMessage.variable).map { String(cString: $0) } ?? ""
         unsetenv(AlertMessage.variable)
         guard let message = [UInt8](hex: hex).flatMap(AlertMessage.init(canonical:)) else { exit(64) }
-        if message.isProbe { exit(isReached(message.receiver) ? 0 : DeliveryFailure.unreachable.rawValue) }
+        if message.isProbe { exit(isReachable(message.receiver) ? 0 : DeliveryFailure.unreachable.rawValue) }
         do throws(Failure) { try send(message) } catch {
             let line =
                 "\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(message.receiver.label): \(error.text)"
@@ -74,7 +74,7 @@ package enum AlertDelivery {
             retryAfter: figures[2])
     }
 
-    private static func isReached(_ receiver: AlertReceiver) -> Bool {
+    private static func isReachable(_ receiver: AlertReceiver) -> Bool {
         guard let (host, port) = receiver.endpoint, let found = try? ResolvedAddress.all(of: host, port: port)
         else { return false }
         return found.contains { address in

@@ -30,7 +30,7 @@ struct AlertRequest {
         }
         let isAlarm = !message.isEnd && !isTest
         switch receiver.form {
-        case .mail: mail(message, at: now)
+        case .mail: composeMail(message, at: now)
         case .ntfy:
             post(text, as: "text/plain; charset=utf-8")
             let headers = [
@@ -112,7 +112,7 @@ struct AlertRequest {
         ]
     }
 
-    private mutating func mail(_ message: AlertMessage, at now: WallTime) {
+    private mutating func composeMail(_ message: AlertMessage, at now: WallTime) {
         let user = receiver.options["user"]
         let from =
             receiver.options["from"] ?? user.flatMap { $0.contains("@") ? $0 : nil } ?? receiver.recipients[0]

@@ -14,7 +14,9 @@ struct DomainTroubles {
     private var nextLookAt = 0
 
     /// Writes the current problems to the file. Their causes are omitted from the texts, because they may name a user's files.
-    mutating func note(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts) throws {
+    mutating func writeCurrentTroubles(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts)
+        throws
+    {
         guard MonotonicTime.millisecondsExcludingSuspend() >= nextLookAt,
             let own = view.status(of: view.list.host)
         else { return }

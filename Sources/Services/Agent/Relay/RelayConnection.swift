@@ -54,7 +54,7 @@ final class RelayConnection {
     /// Handles the epoll events of one of the connection's sockets.
     ///
     /// - Parameter scratch: a buffer for bytes in transit; its content isn't needed afterwards.
-    func proceed(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
+    func handleEvents(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
         guard isConnected else {
             isConnected = Socket.pendingError(of: callee.socket) == 0
             return isConnected ? .goesOn : .failed
@@ -65,12 +65,12 @@ final class RelayConnection {
         }
         guard events & ~UInt32(MESH_READY_OUT) != 0 else { return .goesOn }
         return isClient
-            ? RelayConnection.pass(&client, &callee, scratch)
-            : RelayConnection.pass(&callee, &client, scratch)
+            ? RelayConnection.forward(&client, &callee, scratch)
+            : RelayConnection.forward(&callee, &client, scratch)
     }
 
     /// Forwards one side's input. epoll is level-triggered, so unread input is reported again.
-    private static func pass(
+    private static func forward(
         _ from: inout RelaySide, _ to: inout RelaySide, _ scratch: UnsafeMutableRawBufferPointer
     ) -> State {
         guard !from.hasEnded, to.waiting.isEmpty else { return .goesOn }
@@ -90,18 +90,18 @@ final class RelayConnection {
     }
 
     /// Sets each side's epoll events: input while the other side keeps up, and output while bytes are pending.
-    func watch(_ epoll: Int32) {
+    func updateEpoll(_ epoll: Int32) {
         func events(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
             let reads = !side.hasEnded && other.waiting.isEmpty
             return (reads ? UInt32(MESH_READY_IN) : 0)
                 | (side.waiting.isEmpty ? 0 : UInt32(MESH_READY_OUT))
         }
-        RelayConnection.watch(epoll, &client, isConnected ? events(client, callee) : 0)
-        RelayConnection.watch(
+        RelayConnection.updateEpoll(epoll, &client, isConnected ? events(client, callee) : 0)
+        RelayConnection.updateEpoll(
             epoll, &callee, isConnected ? events(callee, client) : UInt32(MESH_READY_OUT))
     }
 
-    private static func watch(_ epoll: Int32, _ side: inout RelaySide, _ events: UInt32) {
+    private static func updateEpoll(_ epoll: Int32, _ side: inout RelaySide, _ events: UInt32) {
         guard events != side.watched else { return }
         mesh_epoll_want(epoll, side.socket, events, side.watched == 0 ? 0 : 1)
         side.watched = events

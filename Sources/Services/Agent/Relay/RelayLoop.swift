@@ -43,14 +43,14 @@ final class RelayLoop {
         while true {
             // Resume accepting after a timeout, because the pause may be due to a temporary lack of memory or system descriptors.
             let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), isFull ? 1_000 : -1)
-            if isFull { listen(true) }
+            if isFull { setAccepting(true) }
             for entry in ready.prefix(Int(max(0, count))) {
                 if entry.descriptor == channel {
-                    guard takeListener() else { return }
+                    guard receiveListener() else { return }
                 } else if callees[entry.descriptor] != nil {
                     accept(entry.descriptor)
                 } else if let connection = connections[entry.descriptor] {
-                    proceed(connection, entry)
+                    handleEvent(connection, entry)
                 }
             }
             // Close connections only after the batch of events, because a reused descriptor would get the pending events of its
@@ -63,7 +63,7 @@ final class RelayLoop {
     // MARK: Listeners
 
     /// Receives a listening socket from the channel. Returns false if the channel was closed.
-    private func takeListener() -> Bool {
+    private func receiveListener() -> Bool {
         var bytes = [UInt8](repeating: 0, count: 512)
         var descriptors: [Int32] = [-1]
         var count = 0
@@ -83,7 +83,7 @@ final class RelayLoop {
     }
 
     /// Pauses or resumes accepting. While it is paused, new clients wait in the listen backlog.
-    private func listen(_ isOn: Bool) {
+    private func setAccepting(_ isOn: Bool) {
         guard isFull == isOn else { return }
         isFull = !isOn
         for listener in callees.keys {
@@ -93,14 +93,14 @@ final class RelayLoop {
 
     private func accept(_ listener: Int32) {
         for _ in 0..<RelayLoop.acceptsMaximum {
-            guard connections.count / 2 < connectionsMaximum else { return listen(false) }
+            guard connections.count / 2 < connectionsMaximum else { return setAccepting(false) }
             guard let (client, _) = Socket.accept(from: listener) else {
-                if [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(errno) { listen(false) }
+                if [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(errno) { setAccepting(false) }
                 return
             }
             guard dial(for: client, from: listener) else {
                 close(client)
-                return listen(false)
+                return setAccepting(false)
             }
         }
     }
@@ -116,16 +116,16 @@ final class RelayLoop {
         _ = Socket.connect(callee, to: address)
         let connection = RelayConnection(client: client, callee: callee)
         (connections[client], connections[callee]) = (connection, connection)
-        connection.watch(epoll)
+        connection.updateEpoll(epoll)
         return true
     }
 
-    private func proceed(_ connection: RelayConnection, _ entry: mesh_readiness) {
-        let state = connection.proceed(entry.descriptor, entry.events, scratch)
-        guard state != .goesOn else { return connection.watch(epoll) }
+    private func handleEvent(_ connection: RelayConnection, _ entry: mesh_readiness) {
+        let state = connection.handleEvents(entry.descriptor, entry.events, scratch)
+        guard state != .goesOn else { return connection.updateEpoll(epoll) }
         connections[connection.client.socket] = nil
         connections[connection.callee.socket] = nil
         over.append((connection, state == .failed))
-        listen(true)
+        setAccepting(true)
     }
 }

@@ -35,8 +35,8 @@ final class ProgramServer {
             try InstanceName(instance).workload == workload
             || query.kind == .exec
                 && Instance.named(instance, in: server.paths).allSatisfy { $0.workload == workload }
-        guard workload.contains("/"), server.covers(workload), isOfWorkload else {
-            throw server.refusal(of: workload)
+        guard workload.contains("/"), server.isAuthorized(workload), isOfWorkload else {
+            throw server.unauthorizedError(of: workload)
         }
         self.server = server
         terminal = order.hasTerminal ? try PseudoTerminal(owner: geteuid()) : nil
@@ -132,14 +132,14 @@ final class ProgramServer {
         let ending = mesh_pidfd_open(process)
         do {
             defer { for file in sentFiles { unlink(file) } }
-            while try !step(ending) { try server.checkKey() }
+            while try !pollOnce(ending) { try server.verifyOperatorKey() }
         } catch {
             kill(process, SIGHUP)
             if Poll.wait(for: .input(ending), milliseconds: 5_000) == .timedOut { kill(process, SIGKILL) }
             throw error
         }
         let status = ChildProcess.wait(for: process)
-        for index in outputs.indices { while try pass(index) {} }
+        for index in outputs.indices { while try forwardOutput(index) {} }
         try reportRead()
         try server.send(ProgramFrame.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Drain the remaining input, which would otherwise reset the connection before the caller has read the exit status.
@@ -149,15 +149,15 @@ final class ProgramServer {
     }
 
     /// Runs one iteration of the relay loop, and returns whether the program has exited.
-    private func step(_ ending: Int32) throws -> Bool {
+    private func pollOnce(_ ending: Int32) throws -> Bool {
         var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map(
             Poll.Source.input)
         polled.append(Poll.Source.output(waiting.isEmpty && (watch == nil || written == 0) ? -1 : input))
         Poll.wait(for: &polled, milliseconds: 1_000)
-        if polled[1].isReady { try take(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
-        try feed()
+        if polled[1].isReady { try handleFrame(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
+        try writePendingInput()
         try reportRead()
-        for index in outputs.indices where polled[2 + index].isReady { try pass(index) }
+        for index in outputs.indices where polled[2 + index].isReady { try forwardOutput(index) }
         return polled[0].isReady
     }
 
@@ -167,7 +167,7 @@ final class ProgramServer {
         try server.send([ProgramFrame.read.rawValue])
     }
 
-    private func take(_ message: [UInt8]) throws {
+    private func handleFrame(_ message: [UInt8]) throws {
         guard case .bytes(let frame) = try HostMessage(canonical: message),
             waiting.count <= ProgramFrame.window
         else {
@@ -183,7 +183,7 @@ final class ProgramServer {
         }
     }
 
-    private func feed() throws {
+    private func writePendingInput() throws {
         while let bytes = waiting.first {
             let count = bytes.withUnsafeBytes { write(input, $0.baseAddress, $0.count) }
             if count < 0, errno == EAGAIN || errno == EINTR { return }
@@ -204,7 +204,7 @@ final class ProgramServer {
 
     /// Forwards available output of one stream to the caller, and returns whether there was any.
     @discardableResult
-    private func pass(_ index: Int) throws -> Bool {
+    private func forwardOutput(_ index: Int) throws -> Bool {
         var buffer = [UInt8](repeating: 0, count: 56 << 10)
         let count = read(outputs[index].descriptor, &buffer, buffer.count)
         if count == 0 || count < 0 && errno != EAGAIN && errno != EINTR { outputs[index].descriptor = -1 }

@@ -22,48 +22,51 @@ final class QueryServer {
     }
 
     func serve(_ query: HostQuery) throws {
-        guard !link.peer.operates.isEmpty else { throw refusal() }
+        guard !link.peer.operates.isEmpty else { throw unauthorizedError() }
         // Disable the timeout, because the caller may be blocked by a pager. The sidecar resets the connection of a lost caller.
         link.stream.setTimeout(seconds: 0)
         link.stopWatchingPeer()
-        let reports = HostReports(paths: paths, covers: covers)
+        let reports = HostReports(paths: paths, covers: isAuthorized)
         switch query.kind {
         case .flows, .endedFlows, .refusals, .edges, .status, .ends, .processes:
             try send(try reports.answer(query).bytes)
         case .logs:
-            try HostLogs(try LogSelection(query.details), paths, covers: covers).serve(
+            try HostLogs(try LogSelection(query.details), paths, covers: isAuthorized).serve(
                 send: send, pause: pause)
         case .watch:
-            var watch = FlowWatch(paths: paths, workload: query.name, covers: covers)
+            var watch = FlowWatch(paths: paths, workload: query.name, covers: isAuthorized)
             while true {
                 try send(JSON.list(watch.records()).bytes)
                 try pause(milliseconds: 200)
             }
         case .top:
-            var watch = TopWatch(paths: paths, workload: query.name, covers: covers)
+            var watch = TopWatch(paths: paths, workload: query.name, covers: isAuthorized)
             while true {
-                try send(try watch.report().bytes)
+                try send(try watch.sampleReport().bytes)
                 guard let interval = query.details["milliseconds"].integer else { break }
                 try pause(milliseconds: min(max(interval, 200), 3_600_000))
             }
         case .exec, .run: try ProgramServer(query, self).run()
         case .ports: try send(ClosedPorts.answer(query, from: link.peer.host, paths).bytes)
         case .ownFiles:
-            try send(JSON.list(OwnFiles.here(paths).filter { covers($0.workload) }.map(\.json)).bytes)
-        case .discard: try discard(try DataDiscard(query))
-        case .runs: try send(try RunRecords(paths).answer(query, covers: covers).bytes)
+            try send(
+                JSON.list(
+                    ContainerLayerData.onThisHost(paths).filter { isAuthorized($0.workload) }.map(\.json)
+                ).bytes)
+        case .discard: try discard(try DataDiscardRequest(query))
+        case .runs: try send(try RunRecords(paths).answer(query, covers: isAuthorized).bytes)
         case .upgrade: try upgrade(query)
         }
         try link.send(.done)
     }
 
     /// Discards workloads' data, unless it includes a volume of a workload that the caller may not operate.
-    private func discard(_ data: DataDiscard) throws {
+    private func discard(_ data: DataDiscardRequest) throws {
         let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
             $0.value.volumes.contains(where: data.volumes.contains)
         }.map(\.key)
-        if let name = (data.owners + users).first(where: { !covers($0.description) }) {
-            throw refusal(of: name.description)
+        if let name = (data.owners + users).first(where: { !isAuthorized($0.description) }) {
+            throw unauthorizedError(of: name.description)
         }
         AgentLog.write(
             "\(link.peer.host) discards data of \(data.owners.map(\.description).joined(separator: ", "))")
@@ -71,25 +74,25 @@ final class QueryServer {
         try send(JSON.list(try data.perform(directories).map(JSON.text)).bytes)
     }
 
-    func covers(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
+    func isAuthorized(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
 
-    func refusal(of workload: String? = nil) -> CommandError {
+    func unauthorizedError(of workload: String? = nil) -> CommandError {
         CommandError(
             "\(link.peer.host) has no valid operator key\(workload.map { " for \($0)" } ?? "")",
             fix: "run this command on a manager (see mesh hosts)")
     }
 
     func send(_ bytes: [UInt8]) throws {
-        try checkKey()
+        try verifyOperatorKey()
         try link.send(.bytes(bytes))
     }
 
     /// Throws if the caller's operator key was revoked or has expired. The check runs at most once a second.
-    func checkKey() throws {
+    func verifyOperatorKey() throws {
         guard MonotonicTime.millisecondsExcludingSuspend() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
         try link.checkPeer(paths)
-        guard link.peer.operates == before else { throw refusal() }
+        guard link.peer.operates == before else { throw unauthorizedError() }
         checkedAt = MonotonicTime.millisecondsExcludingSuspend()
     }
 

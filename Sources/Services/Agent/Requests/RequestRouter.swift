@@ -25,57 +25,61 @@ package final class RequestRouter {
     package func serve(in slots: RequestSlots) throws {
         var hasSlot = false
         link.stream.setTimeout(seconds: HostLink.workSeconds)
-        defer { volumes?.resume() }
+        defer { volumes?.resumePausedServices() }
         while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
             do {
                 let request = try HostMessage(canonical: bytes)
                 let query: HostQuery? =
                     if case .query(let bytes) = request { try HostQuery(bytes) } else { nil }
-                if !hasSlot { try slots.take(query?.slot ?? .work) }
+                if !hasSlot { try slots.acquire(query?.slot ?? .work) }
                 hasSlot = true
                 if let query { return try QueryServer(link, paths).serve(query) }
                 try link.send(try answer(request))
                 link.stream.setTimeout(seconds: HostLink.workSeconds)
-            } catch { return try refuse(CommandError(error)) }
+            } catch { return try sendRefusal(CommandError(error)) }
         }
     }
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
         // Handle this first, so that a host that has just booted can answer it before it has the domain's state.
-        if request == .inventory { return .bytes(HostInventory.answer(paths).encoded()) }
+        if request == .inventory { return .bytes(HostInventory.verifiedInventory(paths).encoded()) }
         if let answer = try ProjectTransfer(paths).answer(request, over: link) { return answer }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
         self.volumes = volumes
         switch request {
-        case .offer(let record, let digest, let processor): try volumes.take(record, digest, processor)
-        case .unchanged(let record, let digest): return try volumes.confirm(record, digest) ? .done : .more
+        case .offer(let record, let digest, let processor): try volumes.receiveCopy(record, digest, processor)
+        case .unchanged(let record, let digest):
+            return try volumes.confirmCopy(record, digest) ? .done : .more
         case .renew(let volume, let host, let isLast, let wantsNotices, let workloads):
-            return try TransferProgress.report(to: link, if: wantsNotices) {
-                try volumes.renew(volumes.operated(volume, isHome: true, workloads: workloads), host, isLast)
+            return try TransferProgress.forwardNotices(to: link, if: wantsNotices) {
+                try volumes.updateCopies(
+                    volumes.authorizedGroup(volume, isHome: true, workloads: workloads), host, isLast)
             }
-        case .prepare(let volume): try volumes.prepare(volumes.operated(volume))
+        case .prepare(let volume): try volumes.prepare(volumes.authorizedGroup(volume))
         case .adopt(let volume, let time, let isLoss):
-            try volumes.adopt(volumes.operated(volume), time, isLoss)
-        case .hold(let volume, let orders): try volumes.hold(orders, for: volume)
-        case .drop(let volume, let lineages): try volumes.drop(volume, lineages)
-        case .accept(let volume, let acceptance): try volumes.accept(volumes.operated(volume), acceptance)
-        case .findPaths(let paths): return .bytes(try volumes.find(paths))
+            try volumes.adoptCopy(volumes.authorizedGroup(volume), time, isLoss)
+        case .hold(let volume, let orders): try volumes.storeResumeOrders(orders, for: volume)
+        case .drop(let volume, let lineages): try volumes.dropCopies(volume, lineages)
+        case .accept(let volume, let acceptance):
+            try volumes.accept(volumes.authorizedGroup(volume), acceptance)
+        case .findPaths(let paths): return .bytes(try volumes.findPaths(paths))
         case .returnToOrigin(let volume):
             return .bytes(
                 Array(
-                    OriginDirectory.returnData(of: try volumes.operated(volume), paths).joined(
-                        separator: "\n"
-                    ).utf8))
+                    OriginDirectory.restoreOriginalPaths(of: try volumes.authorizedGroup(volume), paths)
+                        .joined(
+                            separator: "\n"
+                        ).utf8))
         case .useAside(let title):
-            return .bytes(Array(try volumes.useAside(title).joined(separator: "\n").utf8))
+            return .bytes(Array(try volumes.restoreSetAside(title).joined(separator: "\n").utf8))
         case .edits(let volume, let workload, let bytes):
             return .bytes(try volumes.edit(volume, of: workload, bytes))
         case .log(let volume, let hasLineages):
-            try HeldLog.receive(volume, hasLineages: hasLineages, over: link, paths)
+            try StoredPostgresLog.receive(volume, hasLineages: hasLineages, over: link, paths)
         case .key(let volume):
             return try BackupKey.answer(to: link.peer, for: volumes.hosts.group(withVolume: volume), paths)
         case .repository(let volume, let id):
-            try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
+            try HostedRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
         case .inventory, .query, .projectFiles, .offerFiles, .bytes, .done, .more, .morePages, .root, .pages,
             .expecting, .notice,
@@ -86,8 +90,8 @@ package final class RequestRouter {
         return .done
     }
 
-    private func refuse(_ reason: CommandError) throws {
-        volumes?.resume()
+    private func sendRefusal(_ reason: CommandError) throws {
+        volumes?.resumePausedServices()
         try link.send(.refused(what: reason.what, fix: reason.fix))
         // Drain the input, because the caller may still be sending blocks and reads the refusal only after the last one.
         link.stream.setTimeout(seconds: HostLink.silenceSeconds)

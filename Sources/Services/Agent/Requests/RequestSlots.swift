@@ -42,7 +42,7 @@ package struct RequestSlots {
     package init() {}
 
     /// Acquires a slot until this process exits. Throws if all slots of that kind are taken.
-    func take(_ kind: Kind) throws(CommandError) {
+    func acquire(_ kind: Kind) throws(CommandError) {
         let first: Int = Kind.allCases.prefix { $0 != kind }.reduce(0) { $0 + $1.maximum }
         for place in first..<first + kind.maximum {
             var lock = flock()

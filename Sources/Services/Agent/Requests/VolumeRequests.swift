@@ -22,7 +22,7 @@ final class VolumeRequests {
     let hosts: DomainHosts
     /// The link to the destination host of a move, retained from the first copy pass for the final one.
     private var target: HostLink?
-    private let move = MoveSource()
+    private let move = MoveSnapshotSource()
     /// The signed orders that restart a paused service. See `ServicePause`.
     private var resumptions: [[UInt8]] = []
 
@@ -36,14 +36,14 @@ final class VolumeRequests {
         self.hosts = hosts
     }
 
-    func resume() {
+    func resumePausedServices() {
         ServicePause.resume(by: resumptions, hosts)
         resumptions = []
     }
 
     /// Stores the signed orders that `resume` submits to restart the volume's services.
-    func hold(_ orders: [[UInt8]], for volume: String) throws {
-        _ = try operated(volume)
+    func storeResumeOrders(_ orders: [[UInt8]], for volume: String) throws {
+        _ = try authorizedGroup(volume)
         resumptions = orders
     }
 
@@ -69,7 +69,9 @@ final class VolumeRequests {
     /// - Parameters:
     ///   - isHome: whether this host must be the volume's home host.
     ///   - workloads: the members that the caller expects the group to have; empty for any.
-    func operated(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws -> VolumeGroup {
+    func authorizedGroup(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws
+        -> VolumeGroup
+    {
         func hasMembers(_ group: VolumeGroup) -> Bool { workloads.isEmpty || group.workloads == workloads }
         let group: VolumeGroup = try group(withVolume: volume) {
             (!isHome || $0.home == own.host) && hasMembers($0)
@@ -92,7 +94,7 @@ final class VolumeRequests {
         return group
     }
 
-    private func refuseUninvited(_ group: VolumeGroup) throws {
+    private func requireInvitedToRun(_ group: VolumeGroup) throws {
         guard own.mayRun(group.workloads) else {
             throw CommandError(
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
@@ -102,13 +104,13 @@ final class VolumeRequests {
     // MARK: Requests to a host that stores a copy
 
     /// Returns whether this host's copy is the snapshot with this digest. If not, the volume's home host has to offer the snapshot.
-    func confirm(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
-        let record: VolumeRecord = try admitted(record)
-        return try HeldCopy(of: record.volumes, paths).confirm(record, digest)
+    func confirmCopy(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+        let record: VolumeRecord = try validatedRecord(record)
+        return try StoredVolumeCopy(of: record.volumes, paths).confirmUnchanged(record, digest)
     }
 
     /// Validates a copy record from the volume's home host, and returns it in the form in which this host stores it.
-    private func admitted(_ record: VolumeRecord) throws -> VolumeRecord {
+    private func validatedRecord(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.currentMilliseconds
         let peer: HostPeer = link.peer
@@ -124,23 +126,23 @@ final class VolumeRequests {
                     + "it expects \(group.title) on \(group.home)",
                 fix: "run mesh ps --wide on that host")
         }
-        try refuseUninvited(group)
+        try requireInvitedToRun(group)
         return record
     }
 
-    func take(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
-        let record: VolumeRecord = try admitted(offered)
+    func receiveCopy(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+        let record: VolumeRecord = try validatedRecord(offered)
         let peer: HostPeer = link.peer
-        guard processor == CopySender.processor else {
+        guard processor == CopySender.cpuArchitecture else {
             throw CommandError(
-                "the host's architecture is \(CopySender.processor), but the data is from \(processor)",
+                "the host's architecture is \(CopySender.cpuArchitecture), but the data is from \(processor)",
                 fix: "add a host with the same architecture")
         }
         let records = VolumeRecords(paths: paths)
         if records.copies(of: record.volumes).isEmpty {
             fetchPrerequisites(of: record)
             // Validate again, because the volume's home host may have changed during a long fetch.
-            _ = try admitted(offered)
+            _ = try validatedRecord(offered)
         }
         if let newer = records.copies(of: record.volumes).first(where: {
             CopyRules.verdict(on: record, over: $0) == .refuse
@@ -150,7 +152,7 @@ final class VolumeRequests {
                 fix: "if that copy isn't needed, run on that host: mesh volume remove \(newer.volumes[0])")
         }
         do {
-            let copy = try HeldCopy(of: record.volumes, paths)
+            let copy = try StoredVolumeCopy(of: record.volumes, paths)
             // Read the record again under the copy's lock, because only that value is authoritative.
             if let held = copy.record,
                 CopyRules.verdict(on: record, over: held) != .replace
@@ -165,13 +167,13 @@ final class VolumeRequests {
                 CopyRules.isSuperseded(
                     older, by: record, among: records.copies(of: older.volumes), try hosts.groups())
             else { continue }
-            try HeldCopy(of: older.volumes, paths).retire(
+            try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAside(
                 after: record.lineages, of: peer.host, keeping: try departedVolumes(of: older))
         }
     }
 
     private func departedVolumes(of copy: VolumeRecord) throws -> [String] {
-        CopyRules.departedVolumes(
+        CopyRules.unmountedVolumes(
             of: copy, among: VolumeRecords(paths: paths).copies(of: copy.volumes), try hosts.volumeView())
     }
 
@@ -200,7 +202,7 @@ final class VolumeRequests {
     }
 
     func prepare(_ group: VolumeGroup) throws {
-        try refuseUninvited(group)
+        try requireInvitedToRun(group)
         for member in group.members {
             let described = member.spec.paths.filter { !$0.hasPrefix("/") }
             let failure =
@@ -219,8 +221,8 @@ final class VolumeRequests {
         }
     }
 
-    func adopt(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
-        try refuseUninvited(group)
+    func adoptCopy(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
+        try requireInvitedToRun(group)
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
             let lineages = LineageRecords(paths: paths)
@@ -235,13 +237,13 @@ final class VolumeRequests {
         }
         // Skip this check if the home host's volume is blocked, because then the user has chosen this copy and no move is under way.
         if !isLoss, try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil {
-            try refuseRestored(since: record)
+            try requireNotRestored(since: record)
         }
         // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
         // services that have just left this group.
         let wanted: [String] =
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
-        try HeldCopy(of: record.volumes, paths).adopt(
+        try StoredVolumeCopy(of: record.volumes, paths).adopt(
             record, only: wanted.filter(record.volumes.contains),
             keeping: isLoss ? try departedVolumes(of: record) : [],
             takeover: isLoss ? record.takeover(at: VolumeRecords.currentMilliseconds) : nil)
@@ -249,7 +251,7 @@ final class VolumeRequests {
 
     /// Throws if a volume was restored on this host after `copy` was made. Such a restore may overtake a move, and its data was
     /// already promised to the service.
-    private func refuseRestored(since copy: VolumeRecord) throws {
+    private func requireNotRestored(since copy: VolumeRecord) throws {
         for volume in copy.volumes {
             guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,
                 own.lineage?.id != copy.lineages[volume]?.id ?? own.lineage?.id,
@@ -264,7 +266,7 @@ final class VolumeRequests {
 
     /// Returns 1 for each path that exists, and 0 otherwise. Any operator may ask, because deploying a workload that mounts the
     /// paths would reveal the same.
-    func find(_ paths: [String]) throws -> [UInt8] {
+    func findPaths(_ paths: [String]) throws -> [UInt8] {
         guard !link.peer.operates.isEmpty else {
             throw CommandError(
                 "\(link.peer.host) has no operator key",
@@ -274,14 +276,14 @@ final class VolumeRequests {
     }
 
     func accept(_ group: VolumeGroup, _ acceptance: HostMessage.Acceptance) throws {
-        try refuseUninvited(group)
+        try requireInvitedToRun(group)
         try VolumeExaminer(group, paths).accept(acceptance)
     }
 
     /// Deletes or sets aside this host's copies of a volume.
     ///
     /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
-    func drop(_ volume: String, _ lineages: [String: Lineage]) throws {
+    func dropCopies(_ volume: String, _ lineages: [String: Lineage]) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
         for record in VolumeRecords(paths: paths).copies(of: [volume]) {
@@ -293,21 +295,22 @@ final class VolumeRequests {
                     "the host's copy of \(volume) is not from \(peer.host)",
                     fix: "remove the copy on that host: mesh volume remove \(volume)")
             }
-            let copy = try HeldCopy(of: record.volumes, paths)
+            let copy = try StoredVolumeCopy(of: record.volumes, paths)
             if lineages.isEmpty {
                 try copy.remove(record)
             } else {
-                try copy.retire(after: lineages, of: peer.host, keeping: try departedVolumes(of: record))
+                try copy.removeOrSetAside(
+                    after: lineages, of: peer.host, keeping: try departedVolumes(of: record))
             }
         }
     }
 
     // MARK: Requests to a volume's home host
 
-    func useAside(_ title: String) throws -> [String] {
-        let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }), isHome: true)
+    func restoreSetAside(_ title: String) throws -> [String] {
+        let group: VolumeGroup = try authorizedGroup(String(title.prefix { $0 != "@" }), isHome: true)
         try ManagedVolume(title, in: paths).replaceOriginal(paths)
-        return OriginDirectory.returnData(of: group, paths)
+        return OriginDirectory.restoreOriginalPaths(of: group, paths)
     }
 
     /// Applies file edits to a volume, even if the workload isn't deployed yet. An operator could make the same changes by
@@ -324,7 +327,7 @@ final class VolumeRequests {
         return try EditWriter.run(edits, on: managed, paths)
     }
 
-    func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
+    func updateCopies(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard !host.isEmpty else {
             return try CopySender.renew(group, in: try hosts.volumeView(), tries: 5, paths)
         }
@@ -347,9 +350,9 @@ final class VolumeRequests {
             // Errors are ignored, because a full disk may have no space for the receipt. The volumes are then set aside instead
             // of being removed.
             try? KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
-            MovedBind.noteDeparture(of: group, paths)
+            RelocatedBindMount.saveListingsForMove(of: group, paths)
             resumptions = []
         }
-        return sender.answer([host])
+        return sender.renewalResponse([host])
     }
 }

@@ -40,7 +40,9 @@ package struct DebianPackage: Equatable {
         return DebianPackage(fields: Array(lines.dropFirst()))
     }
 
-    static func owns(_ path: String) -> Bool { (try? run(["dpkg", "--search", path]))?.hasSucceeded == true }
+    static func isOwnedByPackage(_ path: String) -> Bool {
+        (try? run(["dpkg", "--search", path]))?.hasSucceeded == true
+    }
 
     // MARK: Dependencies
 

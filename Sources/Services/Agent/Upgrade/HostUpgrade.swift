@@ -59,7 +59,7 @@ package final class HostUpgrade {
         try? StandardOutput.write(json.adding(["id": .text(request.id)]).bytes + [10])
     }
 
-    private func say(_ line: String) { report(.object(["line": .text(line)])) }
+    private func reportProgress(_ line: String) { report(.object(["line": .text(line)])) }
 
     // MARK: Steps
 
@@ -86,10 +86,10 @@ package final class HostUpgrade {
             running: running, takesLeaders: request.takesLeaders)
         while let step = controller.step {
             if step == .restoreExecutables, case .wentBack(let failure) = controller.end {
-                say("rolling back: \(failure.what)")
+                reportProgress("rolling back: \(failure.what)")
             }
-            do { controller.take(try carryOut(step, isGoingBack: controller.isGoingBack)) } catch {
-                controller.take(.failed(CommandError(error)))
+            do { controller.recordOutcome(try perform(step, isGoingBack: controller.isRollingBack)) } catch {
+                controller.recordOutcome(.failed(CommandError(error)))
             }
         }
         switch controller.end {
@@ -105,12 +105,12 @@ package final class HostUpgrade {
         }
     }
 
-    private func carryOut(_ step: Controller.Step, isGoingBack: Bool) throws -> Controller.Outcome {
+    private func perform(_ step: Controller.Step, isGoingBack: Bool) throws -> Controller.Outcome {
         switch step {
-        case .keepFormer: try keepFormer()
-        case .addDependencies: try DebianPackage(file: nextPackage()).addDependencies(say: say)
-        case .tryNext: try ReleaseTrial(directory: unpackNext()).runApart(from: paths)
-        case .tryFormer: try ReleaseTrial(directory: paths.formerReleaseDirectory).runApart(from: paths)
+        case .keepFormer: try savePreviousRelease()
+        case .addDependencies: try DebianPackage(file: nextPackage()).addDependencies(say: reportProgress)
+        case .tryNext: try ReleaseTrial(directory: unpackNext()).runIsolated(from: paths)
+        case .tryFormer: try ReleaseTrial(directory: paths.formerReleaseDirectory).runIsolated(from: paths)
         case .install: try install()
         case .tryInstalled: try ReleaseTrial(directory: installation.directory).runOnHost()
         case .survey: return .surveyed(try survey())
@@ -119,7 +119,7 @@ package final class HostUpgrade {
             let runs: Bool = try sidecars[index].replace(
                 waitSeconds: isGoingBack ? 0 : request.waitSeconds,
                 readySeconds: isGoingBack ? RunningSidecar.recoverySeconds : request.readySeconds)
-            say("\(sidecars[index].name) \(runs ? "is replaced" : "has already stopped")")
+            reportProgress("\(sidecars[index].name) \(runs ? "is replaced" : "has already stopped")")
         case .restoreExecutables: try restoreExecutables()
         case .start(let daemon):
             if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
@@ -137,7 +137,7 @@ package final class HostUpgrade {
 
     /// Saves the current release for a rollback. An upgrade that is repeated, or resumed to replace the leader sidecars, retains
     /// the release saved by its first attempt.
-    private func keepFormer() throws {
+    private func savePreviousRelease() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)
         let markFile = directory + "/before"
@@ -154,7 +154,7 @@ package final class HostUpgrade {
             (ReleaseFile.sidecar, own?.process), (.node, installation.process(of: .node)),
         ] {
             guard !outdated.contains(file), let path = process.map({ "/proc/\($0)/exe" }),
-                installation.digests.of(path).map({ $0 != request.digests[file] }) == true
+                installation.digests.digest(path).map({ $0 != request.digests[file] }) == true
             else { continue }
             sources[file] = path
         }
@@ -170,7 +170,7 @@ package final class HostUpgrade {
 
     private func nextPackage() throws(CommandError) -> String {
         let path: String = ReleaseFile.package.path(in: paths.nextReleaseDirectory)
-        guard installation.digests.of(path) == request.digests[.package] else {
+        guard installation.digests.digest(path) == request.digests[.package] else {
             throw CommandError("the package changed during the upgrade", fix: "try again")
         }
         return path
@@ -181,7 +181,7 @@ package final class HostUpgrade {
         let directory: String = paths.nextReleaseDirectory
         let source = try ReleaseSource(files == [.package] ? nextPackage() : installation.directory, paths)
         for file in ReleaseFile.executables where !files.contains(file) {
-            try file.prepare(in: directory, digest: request.digests[file], source.pieces(of: [file]))
+            try file.prepare(in: directory, digest: request.digests[file], source.chunkReader(of: [file]))
             try file.commit(in: directory)
         }
         return directory
@@ -189,7 +189,7 @@ package final class HostUpgrade {
 
     private func install() throws {
         if files == [.package] {
-            try DebianPackage.install(nextPackage(), say: say)
+            try DebianPackage.install(nextPackage(), say: reportProgress)
         } else {
             try copyOutdatedFiles(from: paths.nextReleaseDirectory)
         }
@@ -198,7 +198,7 @@ package final class HostUpgrade {
                 "\(file.path(in: installation.directory)) was not updated by the installation",
                 fix: "see dpkg --verify mesh")
         }
-        say("installed in \(installation.directory)")
+        reportProgress("installed in \(installation.directory)")
     }
 
     private func copyOutdatedFiles(from directory: String) throws {
@@ -209,7 +209,8 @@ package final class HostUpgrade {
 
     private func restoreExecutables() throws {
         for file in ReleaseFile.executables {
-            installation.wanted[file] = installation.digests.of(file.path(in: paths.formerReleaseDirectory))
+            installation.wanted[file] = installation.digests.digest(
+                file.path(in: paths.formerReleaseDirectory))
         }
         try copyOutdatedFiles(from: paths.formerReleaseDirectory)
     }
@@ -217,9 +218,9 @@ package final class HostUpgrade {
     private func restorePackage() throws(CommandError) {
         let path: String = ReleaseFile.package.path(in: paths.formerReleaseDirectory)
         if FileStatus(path) != nil {
-            try DebianPackage.install(path, say: say)
-        } else if DebianPackage.owns(ReleaseFile.launcher.path(in: installation.directory)) {
-            say("dpkg lists the new version until a package is installed again")
+            try DebianPackage.install(path, say: reportProgress)
+        } else if DebianPackage.isOwnedByPackage(ReleaseFile.launcher.path(in: installation.directory)) {
+            reportProgress("dpkg lists the new version until a package is installed again")
         }
     }
 
@@ -242,13 +243,13 @@ package final class HostUpgrade {
         sidecars = survey.sidecars
         let outdated: [Controller.Daemon] =
             (survey.needsNewNode ? [.node] : []) + (survey.needsNewRunner ? [.runner] : [])
-        return Controller.Survey(outdated: Set(outdated), leads: sidecars.map(\.leads))
+        return Controller.Survey(outdated: Set(outdated), leads: sidecars.map(\.isStateLeader))
     }
 
     private func restart(_ daemon: Controller.Daemon) throws {
         let file: ReleaseFile = HostUpgrade.file(of: daemon)
         let isLinked = daemon == .node && (try? RunningNode(directories).status().neighbours > 0) == true
-        if let process = installation.process(of: file), !Installation.end(process) {
+        if let process = installation.process(of: file), !Installation.terminate(process) {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
@@ -256,7 +257,7 @@ package final class HostUpgrade {
         // this host's heartbeat.
         if isLinked { _ = try RunningNode(directories).waitForNeighbour(within: 30) }
         if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
-        say("\(file.rawValue) has restarted")
+        reportProgress("\(file.rawValue) has restarted")
     }
 
     private func start(_ daemon: Controller.Daemon) throws {

@@ -30,7 +30,7 @@ struct Installation {
     // MARK: Files
 
     var outdatedFiles: [ReleaseFile] {
-        ReleaseFile.executables.filter { digests.of($0.path(in: directory)) != wanted[$0] }
+        ReleaseFile.executables.filter { digests.digest($0.path(in: directory)) != wanted[$0] }
     }
 
     var isWritable: Bool { access(directory, W_OK) == 0 }
@@ -38,7 +38,7 @@ struct Installation {
     /// Returns the release files that must be transferred to this host.
     func neededFiles() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
-        let isPackaged: Bool = DebianPackage.owns(ReleaseFile.launcher.path(in: directory))
+        let isPackaged: Bool = DebianPackage.isOwnedByPackage(ReleaseFile.launcher.path(in: directory))
         // The executables may be current while dpkg records another version or a failed installation.
         let isMisrecorded: Bool =
             isPackaged && geteuid() == 0 && debianPackage != nil && DebianPackage.installed != debianPackage
@@ -65,7 +65,7 @@ struct Installation {
     }
 
     func isOutdated(_ process: pid_t, _ file: ReleaseFile) -> Bool {
-        if let digest = digests.of("/proc/\(process)/exe") { return digest != wanted[file] }
+        if let digest = digests.digest("/proc/\(process)/exe") { return digest != wanted[file] }
         // Fall back to comparing the process's start time with the file's, because a node's executable isn't readable even by its
         // own user.
         var status = stat()
@@ -91,12 +91,13 @@ struct Installation {
     /// Returns the process ID of the node or the runner, or nil unless it belongs to this installation and this user may restart it.
     func process(of file: ReleaseFile) -> pid_t? {
         guard file != .node || paths.domain == paths.state || geteuid() == 0,
-            let process = Installation.listener(at: file == .node ? paths.topicsSocket : paths.runnerSocket)
+            let process = Installation.listeningProcess(
+                at: file == .node ? paths.topicsSocket : paths.runnerSocket)
         else { return nil }
         return Installation.directory(of: process) ?? directory == directory ? process : nil
     }
 
-    static func listener(at socket: String) -> pid_t? {
+    static func listeningProcess(at socket: String) -> pid_t? {
         guard let connection = try? FrameConnection(socket, of: "daemon", frameBytesMaximum: 0) else {
             return nil
         }
@@ -104,7 +105,7 @@ struct Installation {
     }
 
     /// Sends SIGTERM, and waits up to 30 s. Returns false if the process doesn't exit.
-    static func end(_ process: pid_t) -> Bool {
+    static func terminate(_ process: pid_t) -> Bool {
         let pidfd: Int32 = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
         kill(process, SIGTERM)
@@ -148,7 +149,7 @@ struct Installation {
                 survey.sidecars.append(RunningSidecar(instance, process: process, hasOthers: hasOthers))
             }
         }
-        survey.sidecars.sort { ($0.rank, $0.name) < ($1.rank, $1.name) }
+        survey.sidecars.sort { ($0.replacementOrder, $0.name) < ($1.replacementOrder, $1.name) }
         survey.needsNewNode = process(of: .node).map { isOutdated($0, .node) } ?? false
         survey.needsNewRunner =
             process(of: .runner).map { survey.needsNewRunner || isOutdated($0, .runner) } ?? false
@@ -184,7 +185,7 @@ struct Installation {
             lines.append("cannot roll back: this user cannot write to \(directory)")
         }
         if survey.needsNewNode { lines.append("mesh-node restarts") }
-        lines += survey.sidecars.map { "\($0.name): \($0.forecast(waitSeconds))" }
+        lines += survey.sidecars.map { "\($0.name): \($0.expectedDisruption(waitSeconds))" }
         if survey.needsNewRunner { lines.append("mesh-runner restarts") }
         return .object([
             "current": .bool(isCurrent), "files": .list(files.map { .text($0.rawValue) }),

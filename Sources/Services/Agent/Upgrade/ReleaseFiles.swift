@@ -27,10 +27,10 @@ package enum ReleaseFile: String, CaseIterable {
     ///
     /// - Parameter next: returns the content in chunks, and an empty chunk at the end.
     func prepare(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
-        let fresh = fresh(in: directory)
+        let fresh = temporaryPath(in: directory)
         unlink(fresh)
         let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
-        guard file >= 0 else { throw unwritten(in: directory) }
+        guard file >= 0 else { throw writeError(in: directory) }
         defer { close(file) }
         var (hash, count) = (FileHash(), 0)
         do {
@@ -40,9 +40,9 @@ package enum ReleaseFile: String, CaseIterable {
                     throw CommandError("\(rawValue) exceeds 1 GiB", fix: "specify a mesh release")
                 }
                 piece.withUnsafeBytes { hash.update($0) }
-                guard FileBytes.write(piece, to: file) else { throw unwritten(in: directory) }
+                guard FileBytes.write(piece, to: file) else { throw writeError(in: directory) }
             }
-            guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: directory) }
+            guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw writeError(in: directory) }
             let found = hash.finalize()
             guard digest ?? found == found else {
                 throw CommandError("\(rawValue) changed during the upgrade", fix: "try again")
@@ -54,8 +54,8 @@ package enum ReleaseFile: String, CaseIterable {
     }
 
     func commit(in directory: String) throws(CommandError) {
-        guard Durable.rename(fresh(in: directory), to: path(in: directory)) else {
-            throw unwritten(in: directory)
+        guard Durable.rename(temporaryPath(in: directory), to: path(in: directory)) else {
+            throw writeError(in: directory)
         }
     }
 
@@ -65,10 +65,10 @@ package enum ReleaseFile: String, CaseIterable {
     )
         throws
     {
-        defer { for file in sources.keys { unlink(file.fresh(in: directory)) } }
+        defer { for file in sources.keys { unlink(file.temporaryPath(in: directory)) } }
         for (file, path) in sources {
-            let source = try HeldFile(path)
-            try file.prepare(in: directory, digest: digests[file], source.pieces())
+            let source = try OpenReleaseFile(path)
+            try file.prepare(in: directory, digest: digests[file], source.chunkReader())
         }
         for file in allCases where sources[file] != nil { try file.commit(in: directory) }
     }
@@ -77,9 +77,9 @@ package enum ReleaseFile: String, CaseIterable {
         for name in FileBytes.names(in: directory) { unlink(directory + "/" + name) }
     }
 
-    private func fresh(in directory: String) -> String { "\(directory)/.\(rawValue).new" }
+    private func temporaryPath(in directory: String) -> String { "\(directory)/.\(rawValue).new" }
 
-    private func unwritten(in directory: String) -> CommandError {
+    private func writeError(in directory: String) -> CommandError {
         CommandError(
             "cannot write \(path(in: directory)): \(errorText(errno))",
             fix: "check the directory's free space and permissions")
@@ -87,7 +87,7 @@ package enum ReleaseFile: String, CaseIterable {
 }
 
 /// An open file, whose content stays readable even if its path is replaced.
-package final class HeldFile {
+package final class OpenReleaseFile {
     private let descriptor: Int32
     private let path: String
 
@@ -106,7 +106,7 @@ package final class HeldFile {
     deinit { close(descriptor) }
 
     /// Returns a closure that reads the file in chunks from its beginning. An empty chunk marks the end.
-    package func pieces() -> () throws -> [UInt8] {
+    package func chunkReader() -> () throws -> [UInt8] {
         var offset: off_t = 0
         return { [self] in
             let piece = try [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, filled in
@@ -129,21 +129,21 @@ final class FileDigests {
     private var known: [[Int]: String] = [:]
 
     /// Returns a file's SHA-256 in hexadecimal digits, or nil if it can't be read.
-    func of(_ path: String) -> String? {
+    func digest(_ path: String) -> String? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         let key = [
             Int(truncatingIfNeeded: status.st_dev), Int(truncatingIfNeeded: status.st_ino),
             status.st_mtim.tv_sec, status.st_mtim.tv_nsec,
         ]
-        if known[key] == nil { known[key] = (try? HeldFile(path))?.digest }
+        if known[key] == nil { known[key] = (try? OpenReleaseFile(path))?.digest }
         return known[key]
     }
 }
 
 /// The release that `mesh upgrade` was given.
 package struct ReleaseSource {
-    package private(set) var files: [ReleaseFile: HeldFile] = [:]
+    package private(set) var files: [ReleaseFile: OpenReleaseFile] = [:]
     package private(set) var debianPackage: DebianPackage?
 
     /// - Parameter path: a Debian package, an unpacked archive, or the directory of the executables.
@@ -152,7 +152,7 @@ package struct ReleaseSource {
             try openExecutables(below: path, of: path)
             return
         }
-        files[.package] = try HeldFile(path)
+        files[.package] = try OpenReleaseFile(path)
         let directory = "\(paths.upgradeDirectory)/unpacked-\(getpid())"
         try KeyFiles.makeDirectory(directory)
         defer { _ = try? removeTree(directory) }
@@ -175,12 +175,12 @@ package struct ReleaseSource {
             throw CommandError(
                 "\(given) does not contain a mesh release", fix: "specify a directory that contains \(names)")
         }
-        for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: directory)) }
+        for file in ReleaseFile.executables { files[file] = try OpenReleaseFile(file.path(in: directory)) }
     }
 
     /// Returns a closure that reads these files in chunks, one file after another. An empty chunk ends each file.
-    package func pieces(of wanted: [ReleaseFile]) -> () throws -> [UInt8] {
-        var readers = wanted.compactMap { files[$0]?.pieces() }[...]
+    package func chunkReader(of wanted: [ReleaseFile]) -> () throws -> [UInt8] {
+        var readers = wanted.compactMap { files[$0]?.chunkReader() }[...]
         return {
             let piece = try readers.first?() ?? []
             if piece.isEmpty { readers = readers.dropFirst() }

@@ -20,13 +20,15 @@ struct ReleaseTrial {
     }
 
     /// Starts a node, a workload and a runner in separate directories, isolated from the host's workloads.
-    func runApart(from paths: MeshPaths) throws {
+    func runIsolated(from paths: MeshPaths) throws {
         let (runtime, state) = (paths.runtime + "/trial", paths.upgradeDirectory + "/trial")
         let own = MeshPaths(
             runtime: runtime, state: state, config: state + "/config", cache: state + "/cache")
         defer {
             for socket in [own.runnerSocket, own.topicsSocket] {
-                if let process = Installation.listener(at: socket) { _ = Installation.end(process) }
+                if let process = Installation.listeningProcess(at: socket) {
+                    _ = Installation.terminate(process)
+                }
             }
             for path in [runtime, state] { _ = try? removeTree(path) }
         }

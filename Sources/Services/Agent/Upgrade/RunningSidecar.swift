@@ -34,24 +34,24 @@ struct RunningSidecar {
     }
 
     var name: String { "\(instance.workload) (\(instance.label))" }
-    var leads: Bool { facts?["role"].text == "leader" }
-    private var handsOver: Bool { facts?["hands_over"].bool == true }
+    var isStateLeader: Bool { facts?["role"].text == "leader" }
+    private var handsOverListeners: Bool { facts?["hands_over"].bool == true }
 
     /// The sort key for the order of replacement: gateways come after the workloads that they call, and state leaders last.
-    var rank: Int { leads ? 2 : handsOver ? 1 : 0 }
+    var replacementOrder: Int { isStateLeader ? 2 : handsOverListeners ? 1 : 0 }
 
     /// Sends a request to the sidecar. Returns nil unless the response has a success status.
-    private static func ask(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
+    private static func request(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
         let answer = try? AdminClient.send([(instance.socket, question)], timeout: timeout)[0].get()
         return answer?.isOK == true ? answer : nil
     }
 
     private static func get(_ path: String, of instance: Instance) -> JSON? {
-        ask(.get(path), of: instance)?.json
+        request(.get(path), of: instance)?.json
     }
 
     private func post(_ path: String, _ body: String) -> Bool {
-        RunningSidecar.ask(.post(path, Array(body.utf8)), of: instance) != nil
+        RunningSidecar.request(.post(path, Array(body.utf8)), of: instance) != nil
     }
 
     private static func children(of process: pid_t) -> Set<pid_t> {
@@ -68,10 +68,10 @@ struct RunningSidecar {
         return (flows.count, flows.count { $0["direction"].text == "inbound" })
     }
 
-    func forecast(_ waitSeconds: Int) -> String {
+    func expectedDisruption(_ waitSeconds: Int) -> String {
         let open = connections.all
         let counted = "\(open) open connection\(open == 1 ? "" : "s")"
-        guard !handsOver else { return "the old gateway keeps serving its \(counted)" }
+        guard !handsOverListeners else { return "the old gateway keeps serving its \(counted)" }
         var parts: [String] = []
         if hasOthers, waitSeconds > 0 {
             parts.append("leaves load balancing and waits up to \(waitSeconds) s for its callers")
@@ -82,7 +82,7 @@ struct RunningSidecar {
             parts.append(
                 "may briefly refuse its program's connections, because an earlier release started it")
         }
-        if leads { parts.append("is upgraded last, as the state leader") }
+        if isStateLeader { parts.append("is upgraded last, as the state leader") }
         return parts.joined(separator: "; ")
     }
 
@@ -100,48 +100,50 @@ struct RunningSidecar {
             _ = waitUntil(seconds: wait) { connections.inbound == 0 }
         }
         if facts != nil { _ = post("/replace", "\(wait)") }
-        if !waitUntil(seconds: facts == nil ? 0 : wait + 10, { hasMadeWay }) {
+        if !waitUntil(seconds: facts == nil ? 0 : wait + 10, { hasOldSidecarExited }) {
             if Installation.directory(of: process) != nil { kill(process, SIGKILL) }
-            _ = waitUntil(seconds: 10) { hasMadeWay }
+            _ = waitUntil(seconds: 10) { hasOldSidecarExited }
         }
-        guard waitUntil(seconds: readySeconds, { hasEnded || isBack }) else {
-            throw trouble("isn't ready after \(readySeconds) s")
+        guard waitUntil(seconds: readySeconds, { hasWorkloadExited || isNewSidecarReady }) else {
+            throw replacementError("isn't ready after \(readySeconds) s")
         }
         if before?["withheld"].bool == true { _ = post("/readiness", "unready") }
         // Wait for the previous sessions to be restored, because only a caller with a session learns that its callee is leaving,
         // and waits for it. The wait is limited because a peer may have exited.
-        _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasEnded || peers.isSuperset(of: known) }
+        _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasWorkloadExited || peers.isSuperset(of: known) }
         // Wait until this replica has caught up, because only then may the next replica be replaced.
         if instance.configuration?.consistency == .strong {
             let wasVoting = ["leader", "follower"].contains(before?["role"].text)
             let seconds = wasVoting ? RunningSidecar.recoverySeconds : readySeconds
-            if !waitUntil(seconds: seconds, { hasEnded || hasCaughtUp(asVoter: wasVoting) }), wasVoting {
-                throw trouble("hasn't caught up with its state after \(seconds) s")
+            if !waitUntil(seconds: seconds, { hasWorkloadExited || hasCaughtUp(asVoter: wasVoting) }),
+                wasVoting
+            {
+                throw replacementError("hasn't caught up with its state after \(seconds) s")
             }
         }
-        return !hasEnded
+        return !hasWorkloadExited
     }
 
     /// Brings the sidecar back after a rollback has restored the previous executable. A new sidecar that hangs at startup is
     /// killed first, so that the previous one can start.
     func revive() -> Bool {
-        guard !hasEnded, !isBack else { return true }
+        guard !hasWorkloadExited, !isNewSidecarReady else { return true }
         for child in RunningSidecar.children(of: launcher).subtracting(children) { kill(child, SIGKILL) }
-        return waitUntil(seconds: RunningSidecar.recoverySeconds) { hasEnded || isBack }
+        return waitUntil(seconds: RunningSidecar.recoverySeconds) { hasWorkloadExited || isNewSidecarReady }
     }
 
-    private var hasEnded: Bool {
+    private var hasWorkloadExited: Bool {
         FileStatus(instance.directory) == nil || launcher <= 1 || kill(launcher, 0) != 0
     }
 
-    private var hasMadeWay: Bool {
+    private var hasOldSidecarExited: Bool {
         switch AdminClient.send(instance.socket, .get("/status")) {
         case .success(let answer): answer.json?["sidecar_pid"].integer != Int(process)
         case .failure(let failure): failure == .gone
         }
     }
 
-    private var isBack: Bool {
+    private var isNewSidecarReady: Bool {
         let status = try? AdminClient.send(instance.socket, .get("/status")).get().json
         return status?["ready"].bool == true && status?["sidecar_pid"].integer != Int(process)
     }
@@ -161,7 +163,7 @@ struct RunningSidecar {
         return !answer.isOK || role != "waiting" && !(asVoter && role == "learner")
     }
 
-    private func trouble(_ text: String) -> CommandError {
+    private func replacementError(_ text: String) -> CommandError {
         CommandError(
             "the new sidecar of \(name) \(text)", fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)"
         )

@@ -46,7 +46,7 @@ package struct UpgradeRequest: Equatable {
         self.skip = skip
     }
 
-    package func asking(_ step: Step) -> UpgradeRequest {
+    package func withStep(_ step: Step) -> UpgradeRequest {
         var request = self
         request.step = step
         return request

@@ -36,7 +36,7 @@ package struct UpgradeService {
                 try file.commit(in: paths.nextReleaseDirectory)
             }
         case .start: try start(request)
-        case .follow: try follow(request, send)
+        case .follow: try streamReports(request, send)
         }
     }
 
@@ -89,7 +89,7 @@ package struct UpgradeService {
     }
 
     /// Streams the upgrade's reports until the final one. `null` is sent as a keep-alive while the work continues.
-    private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
+    private func streamReports(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
         var sent = request.skip
         var sentAt = MonotonicTime.millisecondsExcludingSuspend()
         while true {
@@ -117,7 +117,7 @@ extension QueryServer {
     /// Serves an upgrade request. The caller's key must cover all workloads, because new executables can do anything in this
     /// host's name.
     func upgrade(_ query: HostQuery) throws {
-        guard link.peer.operates.contains(.everything) else { throw refusal(of: "*/*") }
+        guard link.peer.operates.contains(.everything) else { throw unauthorizedError(of: "*/*") }
         try UpgradeService(paths: paths).answer(
             try UpgradeRequest(query.details), pieces: { try link.receiveBytesResponse(within: 60) },
             send: { try send($0.bytes) })

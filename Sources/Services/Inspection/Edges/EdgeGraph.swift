@@ -124,7 +124,7 @@ package struct EdgeGraph {
     }
 
     /// Returns the nodes of each column, from top to bottom.
-    private func ordered(_ columns: [Int]) -> [[Int]] {
+    private func orderedColumns(_ columns: [Int]) -> [[Int]] {
         var neighbours = [[Int]](repeating: [], count: names.count)
         for (from, to) in ends where from != to {
             neighbours[from].append(to)
@@ -157,7 +157,7 @@ package struct EdgeGraph {
         let columns = columns()
         var boxes = [Box](repeating: Box(x: 0, y: 0, width: 0), count: names.count)
         var x = EdgeGraph.margin
-        for (column, nodes) in ordered(columns).enumerated() {
+        for (column, nodes) in orderedColumns(columns).enumerated() {
             let characters = nodes.map { Edge.name(names[$0]).count }.max() ?? 0
             let width = characters * EdgeGraph.characterWidth + 24
             for (row, node) in nodes.enumerated() {

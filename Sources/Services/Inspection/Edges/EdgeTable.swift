@@ -90,7 +90,7 @@ package struct EdgeTable {
     /// - Parameter isLive: whether the line comes from an admin socket, and describes an open flow with its bytes so far.
     mutating func add(_ bytes: UnsafeRawBufferPointer, isLive: Bool = false) {
         guard let line = RecordLine(bytes) else {
-            if RecordLine.isAside(bytes) { return }
+            if RecordLine.isMetadata(bytes) { return }
             unreadable += 1
             return
         }

@@ -13,16 +13,16 @@ package enum EdgesReport {
     ) throws -> CommandOutput {
         var table = EdgeTable()
         let own = HostReports(paths: paths)
-        var view = try DomainView(hosts, own.paths, about: workload) { own.knows(workload ?? "") }
+        var view = try DomainView(hosts, own.paths, about: workload) { own.knowsWorkload(workload ?? "") }
         let files = StoredRecords.all(in: paths, and: recordDirectories).filter {
             own.isShown($0.workload, named: false)
         }
         var reports = view.includesOwn ? [try own.edges(in: files)] : []
-        reports += try view.gatherOthers(HostQuery(kind: .edges)).map(\.report)
+        reports += try view.gatherRemoteReports(HostQuery(kind: .edges)).map(\.report)
         for report in reports { table.add(report: report) }
         let unread = reports.flatMap { $0["unread"].list.compactMap(\.text) }
         let edges = table.sorted.filter { edge in
-            workload.map { isCalled(edge.source, $0) || isCalled(edge.destination, $0) } ?? true
+            workload.map { matchesName(edge.source, $0) || matchesName(edge.destination, $0) } ?? true
         }
         var warning = ""
         if !unread.isEmpty {
@@ -36,13 +36,13 @@ package enum EdgesReport {
             warning +=
                 "mesh: \(table.omitted) records omitted: more than \(EdgeTable.edgesMaximum) edges\n"
         }
-        return view.completing(
+        return view.addingHostWarnings(
             CommandOutput(
                 text: text(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
                 warning: Table.sanitizedLines(warning)))
     }
 
-    private static func isCalled(_ identity: String, _ name: String) -> Bool {
+    private static func matchesName(_ identity: String, _ name: String) -> Bool {
         let own = Edge.name(identity)
         let name = InstanceName(name).workload
         return own == name || own.hasSuffix("/" + name) || identity == name

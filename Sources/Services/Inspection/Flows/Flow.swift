@@ -18,7 +18,7 @@ package struct Flow {
     package var event: String { json["event"].text ?? "-" }
 
     /// Describes an end of the flow: its workload, if it is in the mesh, and its address.
-    package func end(_ key: String) -> String {
+    package func endDescription(_ key: String) -> String {
         let end = json[key]
         let identity = end["identity"].text.map { identity in
             (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
@@ -31,10 +31,10 @@ package struct Flow {
     var service: String { "\(json["port"].integer ?? 0)/\(json["protocol"].text ?? "?")" }
 
     /// The name or port that was refused, if the record is about a refusal.
-    var tried: String? { json["tried"].text }
+    var refusedTarget: String? { json["tried"].text }
 
     /// Returns the workload at one end, omitting the namespace `default`, or the address for an end outside the mesh.
-    func place(_ key: String) -> String {
+    func endpointName(_ key: String) -> String {
         let end = json[key]
         let address = end["addr"].text ?? "?"
         let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
@@ -56,7 +56,9 @@ package struct Flow {
     }
 
     /// The workload that reported the flow: `shop/web`, or `shop/web@b` if it is on another host.
-    package var teller: String { (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "") }
+    package var reporter: String {
+        (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "")
+    }
 
     /// Returns the open flows of `instances`, each with the instance that reported it.
     package static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
@@ -90,7 +92,8 @@ package struct FlowTable {
         // Swap the counts of an inbound record, so that SENT always means from FROM to TO.
         let amounts = flow.json["direction"].text == "inbound" ? [cells[7], cells[6]] : [cells[6], cells[7]]
         let row =
-            [flow.place("src"), flow.tried ?? "\(flow.place("dst")):\(flow.service)"] + amounts
+            [flow.endpointName("src"), flow.refusedTarget ?? "\(flow.endpointName("dst")):\(flow.service)"]
+            + amounts
             + [cells[8], String(flow.id.prefix(8))]
         table.add(
             isEnded
@@ -134,7 +137,8 @@ package struct FlowTable {
         let rule = json["rule"].text ?? ""
         let reason = flow.event == "denied" && !rule.isEmpty ? rule : ending ?? rule
         return [
-            json["time"].text ?? "-", flow.event, workload, flow.end("src"), flow.end("dst"),
+            json["time"].text ?? "-", flow.event, workload, flow.endDescription("src"),
+            flow.endDescription("dst"),
             json["protocol"].text ?? "-", HumanReadable.bytes(json["bytes_sent"].integer),
             HumanReadable.bytes(json["bytes_recv"].integer),
             HumanReadable.duration(milliseconds: json["duration_ms"].integer),

@@ -42,7 +42,7 @@ package struct StoredRecords {
 
     package var isRotated: Bool { !path.hasSuffix(".jsonl") }
 
-    package func isCalled(_ text: String) -> Bool {
+    package func matchesName(_ text: String) -> Bool {
         let name = MeshNames.replacingUnderscores(InstanceName(text).workload)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && instance.hasPrefix(name.lowercased()))

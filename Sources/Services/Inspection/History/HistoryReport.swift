@@ -28,7 +28,7 @@ package struct HistoryReport {
     package func answer(_ paths: MeshPaths, isJSON: Bool) throws -> CommandOutput {
         let hosts = HistoryReport.awaitRunner(paths)
         let history = try StoredHistory(paths)
-        var events = try chosen(from: history.events, paths)
+        var events = try selectedEvents(from: history.events, paths)
         let limit = last ?? (since == nil ? 100 : .max)
         let earlier = max(0, events.count - limit)
         events.removeFirst(earlier)
@@ -65,7 +65,9 @@ package struct HistoryReport {
         return ((try? DomainHosts(runner)?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
 
-    private func chosen(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory.Event] {
+    private func selectedEvents(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory
+        .Event]
+    {
         var workloads = [String]()
         var hosts = [String]()
         for name in names {

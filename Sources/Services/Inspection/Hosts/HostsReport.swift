@@ -25,7 +25,7 @@ package struct HostsReport {
                 host.name + (host.isOwn ? " (this one)" : ""),
                 host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
                 WallTime.rfc3339(seconds: Int(host.firstSeen.seconds)),
-                seen(host),
+                lastSeenText(host),
                 host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
                 balance.text(of: host.name),
             ])
@@ -33,7 +33,7 @@ package struct HostsReport {
         return table.text
     }
 
-    private func seen(_ host: KnownHost) -> String {
+    private func lastSeenText(_ host: KnownHost) -> String {
         guard host.isHere else { return WallTime.rfc3339(seconds: Int(host.lastSeen.seconds)) }
         return balance.silent.contains(host.name) ? "doesn't answer" : "now"
     }

@@ -33,14 +33,15 @@ final class DomainLogs {
         self.selection = selection
         self.view = view
         self.printer = printer
-        calls = try view.call(HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
+        calls = try view.startRemoteQuery(
+            HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
         own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
         streams = (own == nil ? [] : [LogStream(nil)]) + view.hosts.map(LogStream.init)
         guard let last = selection.last, last <= DomainLogs.tailMaximum, calls != nil else {
-            fill()
+            fillQueues()
             return
         }
-        fill(wholly: true)
+        fillQueues(wholly: true)
         var (lines, counts): ([String: Int], [Int: LineCount]) = ([:], [:])
         for (line, origin) in streams.flatMap(\.lines) {
             lines[origins[origin].workload, default: 0] += counts[origin, default: LineCount()].add(line)
@@ -56,15 +57,15 @@ final class DomainLogs {
             // Decide whether to continue before reading, so that everything written up to that moment is still read.
             let follows =
                 selection.follows && isBeforeEnd(WallTime.current().rfc3339.utf8)
-                && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
-            own?.wake()
+                && (own?.isBeingWritten == true || streams.contains(where: \.isWritten) || goesOn())
+            own?.pollForUpdates()
             for stream in streams where stream.host == nil { stream.isBehind = true }
             let isHeld = try printEarliest(holds: follows && calls != nil, to: output)
             if !isHeld { printer.flush() }
             try flush(to: output)
             guard follows else { break }
             calls?.retryFailedCalls { host in
-                HostQuery(kind: .logs, details: stream(of: host).resuming(selection).json)
+                HostQuery(kind: .logs, details: stream(of: host).resumedSelection(selection).json)
             }
             guard let calls, !isHeld || streams.contains(where: { $0.host != nil && $0.lines.isEmpty }) else {
                 usleep(50_000)
@@ -87,7 +88,7 @@ final class DomainLogs {
         let fresh = Array(
             WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
                 .rfc3339.utf8)
-        fill()
+        fillQueues()
         while let stream = earliest(), let (line, origin) = stream.lines.first {
             if holds, stream.arrivedAt > now - DomainLogs.holdMilliseconds,
                 !line.time.lexicographicallyPrecedes(fresh)
@@ -95,13 +96,13 @@ final class DomainLogs {
                 return true
             }
             _ = stream.take()
-            if tail.keeps(line, of: origins[origin].workload, from: origin), isBeforeEnd(line.time) {
+            if tail.shouldKeep(line, of: origins[origin].workload, from: origin), isBeforeEnd(line.time) {
                 printer.add(line, from: origin)
             }
             if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty {
                 try flush(to: output)
             }
-            if stream.lines.isEmpty { fill() }
+            if stream.lines.isEmpty { fillQueues() }
         }
         return false
     }
@@ -120,7 +121,7 @@ final class DomainLogs {
     }
 
     private func flush(to output: LogsReport.Output) throws {
-        let (text, remarks) = printer.take()
+        let (text, remarks) = printer.takeOutput()
         try output(text, remarks + view.takeWarning())
     }
 
@@ -129,7 +130,7 @@ final class DomainLogs {
     /// Reads until each host has a line queued, or has no more for now.
     ///
     /// - Parameter wholly: reads until no host has any more lines.
-    private func fill(wholly: Bool = false) {
+    private func fillQueues(wholly: Bool = false) {
         while case let wanted = streams.filter({ $0.isBehind && (wholly || $0.lines.isEmpty) }),
             !wanted.isEmpty
         {
@@ -142,7 +143,7 @@ final class DomainLogs {
     private func read(_ own: HostLogs, into stream: LogStream) {
         for var origin in own.origins.dropFirst(stream.origins.count) {
             origin.host = view.known.count > 1 ? view.own : nil
-            stream.origins.append(number(of: origin))
+            stream.origins.append(originNumber(of: origin))
         }
         for _ in 0..<256 {
             guard let (line, directory) = own.next() else {
@@ -164,14 +165,14 @@ final class DomainLogs {
                 switch bytes.first.flatMap(LogFrame.init) {
                 case .origin?:
                     stream.origins.append(
-                        number(of: LogOrigin(JSON(parsing: Array(body)) ?? .null, on: host)))
+                        originNumber(of: LogOrigin(JSON(parsing: Array(body)) ?? .null, on: host)))
                 case .entries?: stream.add(entries: body)
-                case .pause?: stream.pause(JSON(parsing: Array(body)) ?? .null)
+                case .pause?: stream.handlePause(JSON(parsing: Array(body)) ?? .null)
                 case nil: break
                 }
             case .done: stream.isBehind = false
             case .failed(let failure):
-                if !stream.hasFailed { view.fail(host, failure) }
+                if !stream.hasFailed { view.recordFailure(host, failure) }
                 stream.isBehind = false
                 stream.isWritten = false
                 stream.hasFailed = true
@@ -189,7 +190,7 @@ final class DomainLogs {
         return stream
     }
 
-    private func number(of origin: LogOrigin) -> Int {
+    private func originNumber(of origin: LogOrigin) -> Int {
         if let known = origins.firstIndex(of: origin) { return known }
         origins.append(origin)
         printer.add(origin)

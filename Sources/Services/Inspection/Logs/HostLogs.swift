@@ -51,7 +51,7 @@ package final class HostLogs {
             only: selection.only, filter: filter)
     }
 
-    var isWritten: Bool { directories.contains(where: \.isWritten) }
+    var isBeingWritten: Bool { directories.contains(where: \.isBeingWritten) }
     var hasMissed: Bool { output.hasMissed }
 
     /// Returns the next entry and the number of its origin, or nil if there is none at the moment.
@@ -64,7 +64,7 @@ package final class HostLogs {
 
     /// Returns when the workload's container files were created on this host, in the log's time format. The launcher records that
     /// before its program starts.
-    private func start(of workload: String) -> [UInt8] {
+    private func containerCreationTime(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
         let changes: String = paths.managedChangesDirectory(name)
         let times: [Int64] = FileBytes.names(in: changes).compactMap { number in
@@ -78,8 +78,8 @@ package final class HostLogs {
     }
 
     /// Checks for new lines, and every 500 ms for new instances.
-    func wake() {
-        output.wake()
+    func pollForUpdates() {
+        output.resetIdleReaders()
         if MonotonicTime.millisecondsExcludingSuspend() >= nextCheckAt {
             for directory in newDirectories() { output.add(directory) }
         }
@@ -104,7 +104,7 @@ package final class HostLogs {
             .map(\.number)
             guard selection.matches(directory.workload, numbers: numbers) else { continue }
             found.append(directory)
-            starts.append(start(of: directory.workload))
+            starts.append(containerCreationTime(of: directory.workload))
             origins.append(
                 LogOrigin(
                     path: directory.path, workload: directory.workload,
@@ -117,13 +117,13 @@ package final class HostLogs {
     package func serve(send: ([UInt8]) throws -> Void, pause: (_ milliseconds: Int) throws -> Void) throws {
         var (told, pausesAt, hasSent, sentAt) = (0, 0, false, MonotonicTime.millisecondsExcludingSuspend())
         while true {
-            let isWritten = isWritten
+            let isWritten = isBeingWritten
             let time = WallTime.current().rfc3339
             for origin in origins.dropFirst(told) {
                 try send([LogFrame.origin.rawValue] + origin.json.bytes)
             }
             told = origins.count
-            while let batch = batch() {
+            while let batch = nextBatch() {
                 try send(batch)
                 (hasSent, sentAt) = (true, MonotonicTime.millisecondsExcludingSuspend())
             }
@@ -139,11 +139,11 @@ package final class HostLogs {
             // Poll quiet logs less often, because a host may serve hundreds. The interval stays below the time for which the
             // reader holds a line.
             try pause(MonotonicTime.millisecondsExcludingSuspend() - sentAt > 2_000 ? 200 : 50)
-            wake()
+            pollForUpdates()
         }
     }
 
-    private func batch() -> [UInt8]? {
+    private func nextBatch() -> [UInt8]? {
         var bytes = [LogFrame.entries.rawValue]
         while bytes.count < 56 << 10, let (line, directory) = next() {
             bytes += "\(directory) ".utf8

@@ -10,7 +10,7 @@ package final class LogFilter {
     private var compiled = regex_t()
 
     package init(_ pattern: String, ignoresCase: Bool) throws(CommandError) {
-        needles = ignoresCase ? [] : LogFilter.needles(of: Array(pattern.utf8))
+        needles = ignoresCase ? [] : LogFilter.requiredSubstrings(of: Array(pattern.utf8))
         let code =
             pattern.utf8.count > 1_024
             ? Int32(_REG_ESIZE.rawValue)
@@ -37,7 +37,7 @@ package final class LogFilter {
     }
 
     /// Returns the longest literal substring of each alternative, or none if a group or a character class makes that uncertain.
-    static func needles(of pattern: [UInt8]) -> [[UInt8]] {
+    static func requiredSubstrings(of pattern: [UInt8]) -> [[UInt8]] {
         var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
         var rest = pattern[...]
         var depth = 0

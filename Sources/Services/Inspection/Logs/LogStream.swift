@@ -59,7 +59,7 @@ final class LogStream {
     }
 
     /// Handles the payload of a `LogFrame.pause` message.
-    func pause(_ state: JSON) {
+    func handlePause(_ state: JSON) {
         isBehind = false
         hasFailed = false
         isWritten = state["written"].bool == true
@@ -68,7 +68,7 @@ final class LogStream {
     }
 
     /// Returns the selection for a new call that resumes after the last received line.
-    func resuming(_ selection: LogSelection) -> LogSelection {
+    func resumedSelection(_ selection: LogSelection) -> LogSelection {
         origins = []
         guard let newest else { return selection }
         var rest = selection

@@ -44,24 +44,24 @@ package struct LogsReport {
         var selection: LogSelection = wanted
         selection.patterns = names.patterns
         if !names.isHere || hosts.host != nil {
-            view.choose(for: view.shared.filter { selection.matches($0.description) }.sorted())
+            view.chooseHosts(for: view.shared.filter { selection.matches($0.description) }.sorted())
         }
         var printer = OutputPrinter(
             form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
         (printer.followsCompose, printer.containerLabels) = (followsCompose, containerLabels)
         let logs = try DomainLogs(selection, view, printer)
-        var managed = ManagedWatch(
+        var managed = FollowContinuation(
             selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))
-        guard !logs.origins.isEmpty || managed.goesOn() else {
+        guard !logs.origins.isEmpty || managed.shouldContinue() else {
             try output([], logs.view.warning)
             if followsCompose { return logs.view.exitCode }
-            throw missing(logs.view, isGroup: names.isGroup)
+            throw noLogsError(logs.view, isGroup: names.isGroup)
         }
-        try logs.write(to: output) { managed.goesOn() }
+        try logs.write(to: output) { managed.shouldContinue() }
         return logs.view.exitCode
     }
 
-    private func missing(_ view: DomainView, isGroup: Bool) -> CommandError {
+    private func noLogsError(_ view: DomainView, isGroup: Bool) -> CommandError {
         let name = wanted.patterns.joined(separator: " ")
         let program: String? = wanted.program
         if let workload = view.workloads(called: name).first, program == nil {

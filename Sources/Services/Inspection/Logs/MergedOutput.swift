@@ -54,12 +54,12 @@ struct MergedOutput {
     var hasMissed: Bool { readers.contains(where: \.hasMissed) }
 
     /// Makes `next` check the idle readers again.
-    mutating func wake() { idle = [] }
+    mutating func resetIdleReaders() { idle = [] }
 
     /// Returns the next entry and the number of its directory, or nil if there is none at the moment.
     mutating func next() -> (line: OutputLine, directory: Int)? {
         while let index = earliest(), let line = readers[index].take() {
-            if isWanted(line), tail.keeps(line, of: readers[index].directory.workload, from: index) {
+            if isWanted(line), tail.shouldKeep(line, of: readers[index].directory.workload, from: index) {
                 return (line, index)
             }
         }
@@ -91,7 +91,7 @@ struct TailFilter {
         skipped = lines.mapValues { $0 - last }.filter { $0.value > 0 }
     }
 
-    mutating func keeps(_ line: OutputLine, of workload: String, from directory: Int) -> Bool {
+    mutating func shouldKeep(_ line: OutputLine, of workload: String, from directory: Int) -> Bool {
         guard !skipped.isEmpty, let before = skipped[workload] else { return true }
         let left = before - counts[directory, default: LineCount()].add(line)
         skipped[workload] = left > 0 ? left : nil

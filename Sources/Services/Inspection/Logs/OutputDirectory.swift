@@ -36,7 +36,7 @@ package struct OutputDirectory {
     }
 
     /// Whether a launcher is currently writing to the directory.
-    var isWritten: Bool { writer != nil }
+    var isBeingWritten: Bool { writer != nil }
 
     /// The launcher that writes to the directory.
     var writer: pid_t? {

@@ -106,7 +106,7 @@ package struct OutputPrinter {
     }
 
     /// Returns the pending output, and clears it.
-    mutating func take() -> (text: [UInt8], remarks: String) {
+    mutating func takeOutput() -> (text: [UInt8], remarks: String) {
         defer {
             text = []
             remarks = ""

@@ -68,7 +68,7 @@ struct OutputReader {
     /// - Returns: false if there is none at the moment; more may be written later.
     @discardableResult
     mutating func advance() -> Bool {
-        while let entry = entry() {
+        while let entry = nextRawEntry() {
             guard let line = OutputLine(entry), filter?.matches(line.text) != false else { continue }
             // With a filter, a matching fragment is treated as a complete line.
             next = filter == nil || line.isWhole ? line : OutputLine(line.entry(isWhole: true)[...])
@@ -78,7 +78,7 @@ struct OutputReader {
         return false
     }
 
-    private mutating func entry() -> ArraySlice<UInt8>? {
+    private mutating func nextRawEntry() -> ArraySlice<UInt8>? {
         while true {
             skipToNeedle()
             if let newline = OutputReader.newline(in: buffer, from: start) {
@@ -129,7 +129,7 @@ struct OutputReader {
                 // Discard a leftover partial entry, which was cut off by a crash.
                 buffer = []
                 files.removeFirst()
-            } else if !goOn() {
+            } else if !followRotation() {
                 return false
             }
         }
@@ -137,7 +137,7 @@ struct OutputReader {
 
     /// Appends the files that follow the last one after a rotation. That file stays first, because it may have grown between the
     /// last read and its renaming.
-    private mutating func goOn() -> Bool {
+    private mutating func followRotation() -> Bool {
         let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }
         var following = directory.files()

@@ -46,7 +46,7 @@ package enum PrometheusText {
                 if words[1] == "TYPE", types.contains(rest) { families[place(String(words[2]))].type = rest }
             } else if let sample = MetricSample(parsing: line) {
                 let family = familyNames(of: sample.name).first { name in
-                    positions[name].map { families[$0].has(sample.name) } ?? false
+                    positions[name].map { families[$0].includesSample(sample.name) } ?? false
                 }
                 families[place(family ?? sample.name)].samples.append(sample)
             }
@@ -113,7 +113,7 @@ package enum PrometheusText {
 
 extension ScrapedFamily {
     /// Returns whether a sample with this name belongs to this family.
-    fileprivate func has(_ sample: String) -> Bool {
+    fileprivate func includesSample(_ sample: String) -> Bool {
         if sample == name { return type != "histogram" }
         switch type {
         case "histogram": return ["_bucket", "_sum", "_count"].contains { name + $0 == sample }

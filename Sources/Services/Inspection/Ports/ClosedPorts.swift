@@ -55,13 +55,13 @@ package enum ClosedPorts {
         if !own.isEmpty, workloads == nil || !firewall.isReadable, let first = others.keys.min() {
             asked.append(first)
         }
-        let answers: [String: JSON] = ask(Set(asked), about: own, others, view, paths)
+        let answers: [String: JSON] = queryHosts(Set(asked), about: own, others, view, paths)
         return ownFindings(own, firewall, answers)
             + others.keys.sorted().flatMap { host in
                 others[host, default: []].compactMap { port in
                     let probe: Probe? = probes[host]?[port]
                     guard probe != .open else { return nil }
-                    let obstacle = HostFirewall.Obstacle(answers[host]?["obstacles"][port.port.description])
+                    let obstacle = HostFirewall.PortBlock(answers[host]?["obstacles"][port.port.description])
                     return finding(port, on: host, obstacle, seenFrom: probe == .closed ? "this host" : nil)
                 }
             }
@@ -132,7 +132,7 @@ package enum ClosedPorts {
         let groups: [[Endpoint]] = ports.flatMap { host, lines in
             lines.map { line in places(line, host).map { Endpoint($0.address, line.port.port) } }
         }
-        let silent: Set<Endpoint> = PortProbe.unanswered(among: groups)
+        let silent: Set<Endpoint> = PortProbe.unresponsiveEndpoints(among: groups)
         var doubtful: [Endpoint] = []
         for (host, lines) in ports {
             for line in lines {
@@ -141,7 +141,7 @@ package enum ClosedPorts {
                 }
             }
         }
-        let away: Set<Endpoint> = PortProbe.unanswered(among: Set(doubtful).map { [$0] })
+        let away: Set<Endpoint> = PortProbe.unresponsiveEndpoints(among: Set(doubtful).map { [$0] })
         return Dictionary(
             uniqueKeysWithValues: ports.map { host, lines in
                 var probes: [Published: Probe] = [:]
@@ -156,7 +156,7 @@ package enum ClosedPorts {
     }
 
     /// Asks `hosts` to probe this host's ports and to explain their own. A host of an earlier release doesn't respond.
-    private static func ask(
+    private static func queryHosts(
         _ hosts: Set<String>, about own: [Published], _ others: [String: [Published]], _ view: DomainView?,
         _ paths: MeshPaths
     ) -> [String: JSON] {
@@ -187,7 +187,7 @@ package enum ClosedPorts {
                 answers.filter { $0.value["probes"][spelling(of: port)].text == probe.rawValue }.keys.min()
             }
             guard witness(of: .open) == nil else { return nil }
-            let obstacle: HostFirewall.Obstacle? =
+            let obstacle: HostFirewall.PortBlock? =
                 port.address?.isIPv4 == false ? nil : firewall.obstacle(to: port.port)
             return finding(port, on: nil, obstacle, seenFrom: witness(of: .closed))
         }
@@ -197,7 +197,7 @@ package enum ClosedPorts {
     ///
     /// - Parameter witness: the host whose probe failed.
     private static func finding(
-        _ port: Published, on host: String?, _ obstacle: HostFirewall.Obstacle?, seenFrom witness: String?
+        _ port: Published, on host: String?, _ obstacle: HostFirewall.PortBlock?, seenFrom witness: String?
     ) -> Finding? {
         let subject: String = "port \(port.port.port)/\(port.port.protocol)"
         let place: String = "\(port.workload) publishes it on \(host ?? "this host")"
@@ -222,7 +222,7 @@ package enum ClosedPorts {
     }
 }
 
-extension HostFirewall.Obstacle {
+extension HostFirewall.PortBlock {
     fileprivate var json: JSON {
         .object(["name": .text(name), "command": .text(command), "certain": .bool(isCertain)])
     }

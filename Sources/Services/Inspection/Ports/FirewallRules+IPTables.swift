@@ -44,12 +44,12 @@ extension FirewallRules {
             if option == "-j" || option == "-g" {
                 let target: String = rest.first ?? ""
                 return action(target, returns: option == "-j").map {
-                    Rule(applies: all(conditions), action: $0)
+                    Rule(applies: allHold(conditions), action: $0)
                 }
             }
             let values: ArraySlice<String> = rest.prefix { !$0.hasPrefix("-") && $0 != "!" }
             rest.removeFirst(values.count)
-            conditions.append(holds(option, values.first ?? "", packet).map { $0 != isNegated })
+            conditions.append(evaluateMatch(option, values.first ?? "", packet).map { $0 != isNegated })
         }
         return nil
     }
@@ -64,7 +64,7 @@ extension FirewallRules {
         }
     }
 
-    private static func holds(_ option: String, _ value: String, _ packet: IncomingPacket) -> Bool? {
+    private static func evaluateMatch(_ option: String, _ value: String, _ packet: IncomingPacket) -> Bool? {
         let items: [Substring] = value.split(separator: ",")
         switch option {
         case "-m":
@@ -72,7 +72,7 @@ extension FirewallRules {
             return understood.contains(value) ? true : nil
         case "--comment": return true
         case "-p": return value == packet.port.protocol.description
-        case "-i": return packet.arrives(by: value, wildcard: "+")
+        case "-i": return packet.matchesDevice(by: value, wildcard: "+")
         case "-s", "-d": return IncomingPacket.hasAddress(in: value)
         case "--state", "--ctstate":
             return items.contains("NEW") ? true : items.contains("DNAT") ? nil : false
@@ -80,7 +80,7 @@ extension FirewallRules {
         // Assume that a client's source port is never a well-known port.
         case "--sport": return UInt16(value).map { $0 < 1_024 } == true ? false : nil
         case "--dport", "--dports":
-            return any(
+            return anyHolds(
                 items.map { item in
                     let ends: [UInt16] = item.split(separator: ":").compactMap { UInt16($0) }
                     guard let first = ends.first, let last = ends.last else { return nil }

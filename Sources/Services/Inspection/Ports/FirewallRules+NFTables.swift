@@ -45,11 +45,13 @@ private struct NFTablesReader {
                 let isEqual: Bool? = matches(value["left"], value["right"], in: table)
                 conditions.append(
                     ["==", "in"].contains(operation) ? isEqual : operation == "!=" ? isEqual.map(!) : nil)
-                conditions.append(carries(value["left"]))
+                conditions.append(packetHasHeader(value["left"]))
             case "vmap" where !value["data"]["set"].list.isEmpty:
                 return value["data"]["set"].list.map { element in
                     let pair: [JSON] = element.list + [.null, .null]
-                    let own: [Bool?] = [carries(value["key"]), matches(value["key"], pair[0], in: table)]
+                    let own: [Bool?] = [
+                        packetHasHeader(value["key"]), matches(value["key"], pair[0], in: table),
+                    ]
                     return rule(pair[1], conditions + own, in: table)
                 }
             default: return [rule(statement, conditions, in: table)]
@@ -59,7 +61,7 @@ private struct NFTablesReader {
     }
 
     private func rule(_ verdict: JSON, _ conditions: [Bool?], in table: String) -> FirewallRules.Rule {
-        var (applies, action): (Bool?, FirewallRules.Action) = (FirewallRules.all(conditions), .accept)
+        var (applies, action): (Bool?, FirewallRules.Action) = (FirewallRules.allHold(conditions), .accept)
         let member: JSON.Member? = if case .object(let members) = verdict { members.first } else { nil }
         let target: String = table + (member?.value["target"].text ?? "")
         switch member?.key {
@@ -69,14 +71,14 @@ private struct NFTablesReader {
         case "jump": action = .jump(target)
         case "goto": action = .goTo(target)
         // A statement that isn't understood may accept the packet.
-        default: applies = FirewallRules.all([applies, nil])
+        default: applies = FirewallRules.allHold([applies, nil])
         }
         return FirewallRules.Rule(applies: applies, action: action)
     }
 
     /// Returns whether the packet has the header that `field` belongs to. A comparison applies only to such packets, whatever its
     /// operator is.
-    private func carries(_ field: JSON) -> Bool {
+    private func packetHasHeader(_ field: JSON) -> Bool {
         guard let header = field["payload"]["protocol"].text else { return true }
         return ["ip", "th", "ether", packet.port.protocol.description].contains(header)
     }
@@ -86,13 +88,13 @@ private struct NFTablesReader {
             return sets[table + name].flatMap { matches(field, .list($0), in: table) }
         }
         if case .list(let items) = value {
-            return FirewallRules.any(items.map { matches(field, $0, in: table) })
+            return FirewallRules.anyHolds(items.map { matches(field, $0, in: table) })
         }
         for inner in [value["set"], value["elem"]["val"]] where inner != .null {
             return matches(field, inner, in: table)
         }
         if case .list(let fields) = field["concat"] {
-            return FirewallRules.all(zip(fields, value["concat"].list).map { matches($0, $1, in: table) })
+            return FirewallRules.allHold(zip(fields, value["concat"].list).map { matches($0, $1, in: table) })
         }
         let name: String? =
             field["payload"]["field"].text ?? field["meta"]["key"].text ?? field["ct"]["key"].text
@@ -107,7 +109,7 @@ private struct NFTablesReader {
         case "state": return value.text.map { $0 == "new" }
         // The DNAT status never matches, because mesh doesn't translate the addresses of published ports.
         case "status": return value.text == "dnat" ? false : nil
-        case "iif", "iifname": return value.text.flatMap { packet.arrives(by: $0, wildcard: "*") }
+        case "iif", "iifname": return value.text.flatMap { packet.matchesDevice(by: $0, wildcard: "*") }
         case "saddr", "daddr":
             return (value.text ?? value["prefix"]["addr"].text).flatMap(IncomingPacket.hasAddress)
         case "sport": return value.integer.map { $0 < 1_024 } == true ? false : nil

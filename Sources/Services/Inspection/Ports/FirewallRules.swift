@@ -20,7 +20,7 @@ package struct IncomingPacket {
     /// Returns whether the packet's interface matches `pattern`, or nil if that is unknown.
     ///
     /// - Parameter wildcard: the trailing character that makes `pattern` match by prefix.
-    func arrives(by pattern: String, wildcard: Character) -> Bool? {
+    func matchesDevice(by pattern: String, wildcard: Character) -> Bool? {
         guard let device else { return pattern == "lo" ? false : nil }
         return pattern.last == wildcard ? device.hasPrefix(pattern.dropLast()) : device == pattern
     }
@@ -66,11 +66,11 @@ package struct FirewallRules {
     }
 
     /// Whether all conditions hold; nil if that depends on one that isn't known.
-    static func all(_ conditions: [Bool?]) -> Bool? {
+    static func allHold(_ conditions: [Bool?]) -> Bool? {
         conditions.contains(false) ? false : conditions.contains(nil) ? nil : true
     }
 
-    static func any(_ conditions: [Bool?]) -> Bool? {
+    static func anyHolds(_ conditions: [Bool?]) -> Bool? {
         conditions.contains(true) ? true : conditions.contains(nil) ? nil : false
     }
 

@@ -9,7 +9,7 @@ import Workloads
 
 struct HostFirewall {
     /// A firewall that blocks a port, or that may block it if this user can't read the rules.
-    struct Obstacle {
+    struct PortBlock {
         /// The firewall's common name, such as `ufw`.
         let name: String
         let command: String
@@ -35,48 +35,53 @@ struct HostFirewall {
 
     var isReadable: Bool { !iptables.isEmpty || nftables != nil }
 
-    func obstacle(to port: ServicePort) -> Obstacle? {
+    func obstacle(to port: ServicePort) -> PortBlock? {
         let packet = IncomingPacket(port: port, device: device)
         for (program, rules) in iptables
         where !FirewallRules(iptables: rules, for: packet).droppingChains.isEmpty {
             if rules.split(separator: "\n").contains(where: { $0.hasPrefix(":ufw-user-input ") }),
                 HostFirewall.hasUFW
             {
-                return HostFirewall.ufw(port, isCertain: true)
+                return HostFirewall.ufwObstacle(port, isCertain: true)
             }
             let command = "sudo \(program) -I INPUT -p \(port.protocol) --dport \(port.port) -j ACCEPT"
-            return Obstacle(name: "iptables", command: command, isCertain: true)
+            return PortBlock(name: "iptables", command: command, isCertain: true)
         }
         if let chains = nftables.map({ FirewallRules(nftables: $0, for: packet).droppingChains }),
             !chains.isEmpty
         {
-            if chains[0].hasPrefix("inet firewalld ") { return HostFirewall.firewalld(port, isCertain: true) }
-            return HostFirewall.nft(port, chains: chains, isCertain: true)
+            if chains[0].hasPrefix("inet firewalld ") {
+                return HostFirewall.firewalldObstacle(port, isCertain: true)
+            }
+            return HostFirewall.nftablesObstacle(port, chains: chains, isCertain: true)
         }
         guard !isReadable else { return nil }
-        if HostFirewall.hasUFW { return HostFirewall.ufw(port, isCertain: false) }
-        if HostFirewall.isActive("firewalld") { return HostFirewall.firewalld(port, isCertain: false) }
-        guard HostFirewall.isActive("nftables") else { return nil }
-        return HostFirewall.nft(port, chains: ["inet filter input"], isCertain: false)
+        if HostFirewall.hasUFW { return HostFirewall.ufwObstacle(port, isCertain: false) }
+        if HostFirewall.isServiceActive("firewalld") {
+            return HostFirewall.firewalldObstacle(port, isCertain: false)
+        }
+        guard HostFirewall.isServiceActive("nftables") else { return nil }
+        return HostFirewall.nftablesObstacle(port, chains: ["inet filter input"], isCertain: false)
     }
 
-    private static func ufw(_ port: ServicePort, isCertain: Bool) -> Obstacle {
-        Obstacle(name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
+    private static func ufwObstacle(_ port: ServicePort, isCertain: Bool) -> PortBlock {
+        PortBlock(name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
     }
 
-    private static func firewalld(_ port: ServicePort, isCertain: Bool) -> Obstacle {
+    private static func firewalldObstacle(_ port: ServicePort, isCertain: Bool) -> PortBlock {
         let command =
             "sudo firewall-cmd --permanent --add-port=\(port.port)/\(port.protocol) && sudo firewall-cmd --reload"
-        return Obstacle(name: "firewalld", command: command, isCertain: isCertain)
+        return PortBlock(name: "firewalld", command: command, isCertain: isCertain)
     }
 
-    private static func nft(_ port: ServicePort, chains: [String], isCertain: Bool) -> Obstacle {
+    private static func nftablesObstacle(_ port: ServicePort, chains: [String], isCertain: Bool) -> PortBlock
+    {
         let commands: [String] = chains.map { chain in
             let words: String = chain.split(separator: " ").map { ShellWord.quoted(String($0)) }.joined(
                 separator: " ")
             return "sudo nft insert rule \(words) \(port.protocol) dport \(port.port) accept"
         }
-        return Obstacle(name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
+        return PortBlock(name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
     }
 
     // MARK: Host inspection
@@ -85,7 +90,7 @@ struct HostFirewall {
         FileBytes.text("/etc/ufw/ufw.conf")?.split(separator: "\n").contains("ENABLED=yes") == true
     }
 
-    private static func isActive(_ service: String) -> Bool {
+    private static func isServiceActive(_ service: String) -> Bool {
         var status = stat()
         return lstat("/run/systemd/units/invocation:\(service).service", &status) == 0
     }

@@ -16,7 +16,7 @@ enum PortProbe {
     /// Returns the endpoints of each group in which every endpoint refuses the connection or doesn't respond.
     ///
     /// - Parameter groups: one group per port, listing that port's addresses. A group that can't be probed counts as having responded.
-    static func unanswered(among groups: [[Endpoint]]) -> Set<Endpoint> {
+    static func unresponsiveEndpoints(among groups: [[Endpoint]]) -> Set<Endpoint> {
         var unanswered: Set<Endpoint> = []
         for start in stride(from: 0, to: groups.count, by: groupsMaximum) {
             unanswered.formUnion(probe(Array(groups[start...].prefix(groupsMaximum))).joined())

@@ -16,7 +16,7 @@ package enum PsReport {
     /// - Parameters:
     ///   - runner: nil if no workload is managed.
     ///   - showsPorts: whether to add a column for ports and sites, which scripts that parse the table don't expect.
-    package static func answer(
+    package static func commandOutput(
         _ runner: RunnerClient?, _ paths: MeshPaths, hosts: HostSelection, isJSON: Bool,
         showsPorts: Bool = false
     ) throws
@@ -38,16 +38,16 @@ package enum PsReport {
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainView(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
-        let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.isTroubled) ? 1 : 0
+        let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.hasProblem) ? 1 : 0
         func programs(_ row: PsRow) -> [ProgramStatus] {
             row.kept.process == 0 ? [] : Instance.programs(ofLauncher: row.kept.process, in: runner.paths)
         }
         let specs: [WorkloadName: WorkloadSpec] =
             isJSON || showsPorts ? StoredOrders.specs(in: runner.paths) : [:]
-        let entrances: [WorkloadName: Entrances] = specs.mapValues(Entrances.init)
+        let entrances: [WorkloadName: ExternalEndpoints] = specs.mapValues(ExternalEndpoints.init)
         guard !isJSON else {
             let members = rows.map {
-                $0.adjusting(PsReport.json($0.kept, waits: $0.waits, programs($0))).adding([
+                $0.addingHostState(PsReport.json($0.kept, waits: $0.waits, programs($0))).adding([
                     "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
                     "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
                 ])
@@ -64,18 +64,18 @@ package enum PsReport {
         var table = Table(["WORKLOAD", "STATE", ">FOR", ">RESTARTS"] + further + ["LAST END", "FILE"])
         for row in rows {
             let kept = row.kept
-            var host: [String] = hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : []
+            var host: [String] = hasHosts ? [row.host ?? (row.isStoppedWithoutInstance ? "-" : view.own)] : []
             if hasPorts {
                 host.append(entrances[kept.workload].flatMap { $0.text.isEmpty ? nil : $0.text } ?? "-")
             }
             table.add(
                 [kept.slot.description] + row.stateAndDuration + ["\(kept.restarts)"] + host + [
-                    PsReport.short(kept.lastEnd), kept.source,
+                    PsReport.truncated(kept.lastEnd), kept.source,
                 ])
             for program in programs(row) { table.add(PsReport.row(program, host: host.map { _ in "" })) }
         }
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
-        let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map {
+        let troubles = (scales + list.setbacks + rows.compactMap(\.problemDescription)).map {
             Table.sanitized($0) + "\n"
         }
         return CommandOutput(
@@ -107,7 +107,7 @@ package enum PsReport {
     }
 
     /// Truncates the text; the JSON output has all of it.
-    private static func short(_ end: String) -> String {
+    private static func truncated(_ end: String) -> String {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }
 

@@ -38,18 +38,19 @@ package struct PsRow {
                 return row
             }
         }
-        let taken = Set((rows + told).filter { !$0.isLost && !$0.isPlaceless }.map(\.kept.slot))
+        let taken = Set((rows + told).filter { !$0.isLost && !$0.isStoppedWithoutInstance }.map(\.kept.slot))
         rows += told.filter {
             !$0.isLost
-                || !taken.contains($0.kept.slot) && $0.kept.state != .stopped && $0.isOwed(files, others)
+                || !taken.contains($0.kept.slot) && $0.kept.state != .stopped
+                    && $0.isStillDeployed(files, others)
         }
         let placed = Set(rows.filter { $0.host != nil }.map(\.kept.workload))
-        rows.removeAll { $0.isPlaceless && placed.contains($0.kept.workload) }
+        rows.removeAll { $0.isStoppedWithoutInstance && placed.contains($0.kept.workload) }
         return rows.sorted { ($0.kept.slot, $0.host ?? "") < ($1.kept.slot, $1.host ?? "") }
     }
 
     /// Returns whether this row's workload, whose host is unreachable, is still deployed in the domain or locally on that host.
-    private func isOwed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
+    private func isStillDeployed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
         files[kept.workload] != nil
             || hosts.contains {
                 $0.hostStatus.host == host && $0.hostStatus.details.own.contains(kept.workload)
@@ -78,10 +79,12 @@ package struct PsRow {
     }
 
     /// Whether the row represents a stopped workload that has no instance on this host.
-    package var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0 }
+    package var isStoppedWithoutInstance: Bool {
+        host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0
+    }
 
     /// Whether the instance is waiting or unhealthy. False on unreachable hosts, whose instances `PendingWorkload` evaluates.
-    var isTroubled: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
+    var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {
         if isLost { return ["host doesn't answer", "-"] }
@@ -99,13 +102,13 @@ package struct PsRow {
     }
 
     /// A description of the instance's problem, printed below the table, or nil if there is none.
-    var trouble: String? {
+    var problemDescription: String? {
         if let waits { return "\(kept.slot) waits \(waits)" }
         guard let health = kept.health, !health.reason.isEmpty else { return nil }
         return "\(kept.workload) is \(health.state): \(health.reason)"
     }
 
-    func adjusting(_ json: JSON) -> JSON {
+    func addingHostState(_ json: JSON) -> JSON {
         (isLost ? json.adding(["state": .text("unknown"), "ready": .bool(false)]) : json).taggedWithHost(host)
     }
 }

@@ -47,7 +47,7 @@ struct WorkloadList {
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }
-            let waiting = missing + known.filter { isHeldUp($0, view) }.map(\.slot)
+            let waiting = missing + known.filter { isStartOrUpdatePending($0, view) }.map(\.slot)
             guard !waiting.isEmpty else { continue }
             if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
                 let text = try hosts.wording(of: try hosts.resolved(waitReason))
@@ -60,7 +60,7 @@ struct WorkloadList {
     }
 
     /// Returns whether the instance is due to start, or still runs a previous version of its spec.
-    private func isHeldUp(_ row: ManagedWorkload, _ view: HostPlacer) -> Bool {
+    private func isStartOrUpdatePending(_ row: ManagedWorkload, _ view: HostPlacer) -> Bool {
         if row.state == .waiting { return row.duration.nanoseconds == 0 }
         return view.hostStatus.assignments[row.slot].map { $0.version != view.specs[row.workload]?.version }
             ?? false

@@ -3,7 +3,7 @@
 import Glibc
 
 package enum LineScan {
-    package enum End {
+    package enum LineEnding {
         case newline
         /// The file ends without a newline, because the line is truncated or is still being written.
         case endOfFile
@@ -18,7 +18,7 @@ package enum LineScan {
     ///
     /// - Returns: 0, or the errno of the failed read.
     static func forEach(
-        in descriptor: Int32, _ body: (UnsafeRawBufferPointer, End) -> Void
+        in descriptor: Int32, _ body: (UnsafeRawBufferPointer, LineEnding) -> Void
     ) -> Int32 {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: lineBytesMaximum, alignment: 16)
         defer { buffer.deallocate() }

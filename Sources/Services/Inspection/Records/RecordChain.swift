@@ -69,18 +69,20 @@ package struct RecordChain {
 
     var isIntact: Bool { breakCount == 0 }
 
-    package mutating func add(_ line: UnsafeRawBufferPointer, _ end: LineScan.End, file: Int, number: Int) {
+    package mutating func add(
+        _ line: UnsafeRawBufferPointer, _ end: LineScan.LineEnding, file: Int, number: Int
+    ) {
         lines += 1
         if end == .newline, let previous, let chain = RecordChain.chain(of: line, after: previous) {
             self.previous = chain
             isUncertain = false
-            if first != nil { prove(by: line) }
+            if first != nil { verifyFirstLine(by: line) }
             return
         }
         guard end == .newline, let (body, chain) = RecordChain.split(line) else {
             isUncertain = true
-            let isTorn = end == .endOfFile || end == .newline && RecordChain.isTorn(line)
-            return found(isTorn ? .torn : .unreadable, file, number)
+            let isTorn = end == .endOfFile || end == .newline && RecordChain.isPartialRecord(line)
+            return recordBreak(isTorn ? .torn : .unreadable, file, number)
         }
         defer {
             previous = chain
@@ -88,7 +90,7 @@ package struct RecordChain {
         }
         if RecordChain.hash(body, RecordChain.beginning) == chain {
             if previous == nil, !isUncertain { return }
-            return found(.begunAgain, file, number)
+            return recordBreak(.begunAgain, file, number)
         }
         // Detect a partly written line that is directly followed by the next record, without a newline.
         if let rest = RecordChain.lastRecord(in: body),
@@ -96,7 +98,7 @@ package struct RecordChain {
                 RecordChain.hash(rest, $0) == chain
             })
         {
-            return found(.torn, file, number)
+            return recordBreak(.torn, file, number)
         }
         // Don't report a mismatch if the previous line was unreadable, because that break is already reported.
         if isUncertain { return }
@@ -105,11 +107,11 @@ package struct RecordChain {
             first = (Array(body), chain)
             return
         }
-        found(.changed, file, number, body: body, chain: chain)
+        recordBreak(.changed, file, number, body: body, chain: chain)
     }
 
     /// Verifies the first line if `line` is the notice in which the sidecar recorded the last hash of a deleted file.
-    private mutating func prove(by line: UnsafeRawBufferPointer) {
+    private mutating func verifyFirstLine(by line: UnsafeRawBufferPointer) {
         guard let first, let end = RecordLine.end(ofCut: line) else { return }
         hasCut = true
         guard first.body.withUnsafeBytes({ RecordChain.hash($0, end) }) == first.chain else { return }
@@ -120,10 +122,10 @@ package struct RecordChain {
     /// Reports the first line as changed if no deletion notice verified it although there was one. Call after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
-        found(.changed, 0, 1)
+        recordBreak(.changed, 0, 1)
     }
 
-    private mutating func found(
+    private mutating func recordBreak(
         _ kind: Kind, _ file: Int, _ line: Int, body: UnsafeRawBufferPointer? = nil, chain: [UInt8] = []
     ) {
         breakCount += 1
@@ -135,10 +137,10 @@ package struct RecordChain {
     // MARK: Second pass to find moved lines
 
     /// Whether any break could be a moved line, so that a second pass should search for its real predecessor.
-    package var wantsPlaces: Bool { breaks.contains { $0.body != nil } }
+    package var needsPredecessorSearch: Bool { breaks.contains { $0.body != nil } }
 
     /// Tests whether `line` is the real predecessor of a line reported as changed, and if so reclassifies that line as moved.
-    package mutating func offer(_ line: UnsafeRawBufferPointer, file: Int, number: Int) {
+    package mutating func matchPredecessor(_ line: UnsafeRawBufferPointer, file: Int, number: Int) {
         guard let (_, chain) = RecordChain.split(line) else { return }
         for index in breaks.indices where breaks[index].kind == .changed {
             guard let body = breaks[index].body,
@@ -193,7 +195,7 @@ package struct RecordChain {
     }
 
     /// Returns whether the line begins like a record but has no closing brace. A sidecar terminates such a line before it continues.
-    private static func isTorn(_ line: UnsafeRawBufferPointer) -> Bool {
+    private static func isPartialRecord(_ line: UnsafeRawBufferPointer) -> Bool {
         line.index(of: #"{"time":""#) == 0 && line.last != UInt8(ascii: "}")
     }
 

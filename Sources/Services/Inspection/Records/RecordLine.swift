@@ -59,12 +59,13 @@ package struct RecordLine {
     }
 
     /// Returns whether the line is metadata instead of a flow record: a signature, a gap, or a deletion notice.
-    static func isAside(_ line: UnsafeRawBufferPointer) -> Bool {
-        isSignature(line) || hasEvent(line, #"","event":"gap","#) || hasEvent(line, cut) || isRemoval(line)
+    static func isMetadata(_ line: UnsafeRawBufferPointer) -> Bool {
+        isSignature(line) || hasEvent(line, #"","event":"gap","#) || hasEvent(line, cut)
+            || isRemovalNotice(line)
     }
 
     /// Returns whether the line is a notice that the records of exited instances were removed.
-    package static func isRemoval(_ line: UnsafeRawBufferPointer) -> Bool {
+    package static func isRemovalNotice(_ line: UnsafeRawBufferPointer) -> Bool {
         hasEvent(line, #"","event":"removed","#)
     }
 

@@ -18,7 +18,7 @@ package struct RecordSeries {
     package static func all(of files: [StoredRecords]) -> [RecordSeries] {
         var seen: Set<String> = []
         return files.compactMap { file in
-            let base = base(of: file.path)
+            let base = basePath(of: file.path)
             guard seen.insert(base).inserted else { return nil }
             return RecordSeries(base: base, workload: file.workload, instance: file.instance)
         }.sorted { ($0.workload, $0.base) < ($1.workload, $1.base) }
@@ -26,7 +26,7 @@ package struct RecordSeries {
 
     /// - Parameter path: the path of any file in the series.
     package init(holding path: String) {
-        let base = RecordSeries.base(of: path)
+        let base = RecordSeries.basePath(of: path)
         let parts = base.split(separator: "/").map(String.init)
         self.init(
             base: base, workload: parts.suffix(3).dropLast().joined(separator: "/"),
@@ -45,7 +45,7 @@ package struct RecordSeries {
     private static let numbersMaximum = 64
 
     /// Removes the rotation number from a path, so that `x.jsonl.3` becomes `x.jsonl`.
-    private static func base(of path: String) -> String {
+    private static func basePath(of path: String) -> String {
         guard let dot = path.lastIndex(of: "."), Int(path[path.index(after: dot)...]) != nil else {
             return path
         }
@@ -62,7 +62,7 @@ package struct RecordSeries {
 }
 
 /// A consistent set of open descriptors for all rotated records files of one instance.
-package final class OpenSeries {
+package final class OpenRecordFiles {
     package let series: RecordSeries
     private let descriptors: [Int32]
 
@@ -93,11 +93,11 @@ package final class OpenSeries {
     deinit { for descriptor in descriptors { close(descriptor) } }
 
     /// Calls `body` with each line, oldest first, along with its file's index and its 1-based line number.
-    package func readLines(_ body: (UnsafeRawBufferPointer, LineScan.End, Int, Int) -> Void)
+    package func readLines(_ body: (UnsafeRawBufferPointer, LineScan.LineEnding, Int, Int) -> Void)
         throws(CommandError)
     {
         for (file, descriptor) in descriptors.enumerated() {
-            if file == descriptors.count - 1 { OpenSeries.awaitWholeLine(descriptor) }
+            if file == descriptors.count - 1 { OpenRecordFiles.waitForCompleteLine(descriptor) }
             lseek(descriptor, 0, SEEK_SET)
             var number = 0
             let code = LineScan.forEach(in: descriptor) { line, end in
@@ -113,7 +113,7 @@ package final class OpenSeries {
     }
 
     /// Waits up to 50 ms for the file to end in a newline, in case its last line is still being written.
-    private static func awaitWholeLine(_ descriptor: Int32) {
+    private static func waitForCompleteLine(_ descriptor: Int32) {
         for _ in 0..<5 {
             let size = lseek(descriptor, 0, SEEK_END)
             var last: UInt8 = 10

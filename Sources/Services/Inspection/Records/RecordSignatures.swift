@@ -61,13 +61,14 @@ package struct RecordSignatures {
         self.mayLackBeginning = mayLackBeginning
     }
 
-    package var isAnybodyKnown: Bool { !bundles.isEmpty }
+    package var hasTrustBundle: Bool { !bundles.isEmpty }
 
     /// Checks the next line of the file.
     ///
     /// - Parameter chain: the previous line's hash, or zeros if there is none.
     package mutating func add(
-        _ line: UnsafeRawBufferPointer, _ end: LineScan.End, after chain: [UInt8], file: Int, number: Int
+        _ line: UnsafeRawBufferPointer, _ end: LineScan.LineEnding, after chain: [UInt8], file: Int,
+        number: Int
     ) {
         guard end == .newline else { return }
         defer { isFirstLine = false }
@@ -75,23 +76,23 @@ package struct RecordSignatures {
             return addSignature(Array(line), after: chain, file, number)
         }
         isEnded = false
-        if isFirstLine, !mayLackBeginning, isAnybodyKnown {
-            found(
+        if isFirstLine, !mayLackBeginning, hasTrustBundle {
+            recordFinding(
                 .unsigned, file, number,
                 "the records don't start with a signature, as a sidecar's records always do")
         }
         guard RecordChain.split(line) != nil else { return }
         unsignedTail += 1
         if unsignedTail == Limits.recordSignatureLines + 1 {
-            found(
+            recordFinding(
                 .unsigned, file, number,
                 "no signature covers the previous \(Limits.recordSignatureLines) lines: the signature was"
                     + " removed, or the lines weren't written by a sidecar")
         }
-        noteTeller(line)
+        collectReportingIdentity(line)
     }
 
-    private mutating func found(_ kind: Kind, _ file: Int, _ line: Int, _ what: String) {
+    private mutating func recordFinding(_ kind: Kind, _ file: Int, _ line: Int, _ what: String) {
         findingCount += 1
         guard findings.count < RecordChain.breaksMaximum else { return }
         findings.append(Finding(file: file, line: line, kind: kind, what: what))
@@ -101,7 +102,7 @@ package struct RecordSignatures {
 
     /// Collects the identity that reported a record. Compares its raw bytes with the previous record's first, because they nearly
     /// always match.
-    private mutating func noteTeller(_ line: UnsafeRawBufferPointer) {
+    private mutating func collectReportingIdentity(_ line: UnsafeRawBufferPointer) {
         guard let record = RecordLine(line) else { return }
         let range =
             record.bytes[record.direction].first == UInt8(ascii: "i") ? record.destination : record.source
@@ -118,29 +119,30 @@ package struct RecordSignatures {
             tellers = []
             lastTeller = []
         }
-        guard let (statement, signature, texts) = RecordSignatures.read(line, after: chain) else {
-            return found(.badSignature, file, number, "the signature line is malformed")
+        guard let (statement, signature, texts) = RecordSignatures.parseSignatureLine(line, after: chain)
+        else {
+            return recordFinding(.badSignature, file, number, "the signature line is malformed")
         }
         let made: CertificateChain
         switch certificateChain(texts) {
         case .success(let chain): made = chain
         case .failure(let error):
-            return found(.badSignature, file, number, "invalid signing certificate: \(error)")
+            return recordFinding(.badSignature, file, number, "invalid signing certificate: \(error)")
         }
         guard statement.isValid(signature: signature, by: made.leaf.signingKey) else {
-            return found(
+            return recordFinding(
                 .badSignature, file, number,
                 "the signature doesn't match these lines or the certificate's key")
         }
-        guard isOwn(statement, made.leaf) else {
-            return found(
+        guard matchesInstance(statement, made.leaf) else {
+            return recordFinding(
                 .otherSigner, file, number,
                 "the signature is for instance \(made.leaf.instance?.description.prefix(16) ?? "-"), but the"
                     + " records belong to instance \(instance.prefix(16))")
         }
-        guard let identity = judge(made, at: statement.time, file, number) else { return }
+        guard let identity = verifySigner(made, at: statement.time, file, number) else { return }
         for teller in tellers.sorted() where teller != identity {
-            found(
+            recordFinding(
                 .otherSigner, file, number,
                 "the preceding records were reported by \(teller) but signed by \(identity)")
         }
@@ -150,16 +152,16 @@ package struct RecordSignatures {
         if serials.last != made.leaf.serial { serials.append(made.leaf.serial) }
     }
 
-    private func isOwn(_ statement: RecordSignature, _ leaf: Certificate) -> Bool {
+    private func matchesInstance(_ statement: RecordSignature, _ leaf: Certificate) -> Bool {
         guard leaf.instance == statement.instance else { return false }
         return instance.utf8.count != 32 || statement.instance.description == instance
     }
 
     /// Returns the signer's identity. If the domain didn't trust the signer at `time`, records a finding and returns nil.
-    private mutating func judge(
+    private mutating func verifySigner(
         _ chain: CertificateChain, at time: WallTime, _ file: Int, _ number: Int
     ) -> String? {
-        guard isAnybodyKnown else { return chain.leaf.identity?.description ?? "nobody" }
+        guard hasTrustBundle else { return chain.leaf.identity?.description ?? "nobody" }
         // Allow extra skew, because flows closed by a certificate's expiry are recorded and signed up to one signature interval later.
         let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
@@ -168,7 +170,7 @@ package struct RecordSignatures {
                 return try bundle.verify(chain, at: time, skew: skew).identity.description
             } catch { failure = failure ?? error }
         }
-        found(
+        recordFinding(
             .untrusted, file, number,
             "cannot verify the signer: \(failure.map { "\($0)" } ?? "no trust domain"); if the domain's"
                 + " roots have changed since, pass the trust bundle from that time with --bundle")
@@ -192,7 +194,7 @@ package struct RecordSignatures {
         return made
     }
 
-    private static func read(
+    private static func parseSignatureLine(
         _ line: [UInt8], after chain: [UInt8]
     ) -> (statement: RecordSignature, signature: [UInt8], certificates: [String])? {
         guard let json = JSON(parsing: line),

@@ -3,24 +3,24 @@ import HostSupport
 
 /// The state of running instances, as `mesh status` shows it.
 package enum StatusReport {
-    package static func json(_ instances: [Instance], _ host: HostFigures) -> JSON {
+    package static func json(_ instances: [Instance], _ host: HostMetrics) -> JSON {
         .list(
             instances.map { instance in
-                let program = ProgramFigures(instance, host)
+                let program = ProgramMetrics(instance, host)
                 return program.isKnown ? instance.asJSON.adding(["program": program.json]) : instance.asJSON
             })
     }
 
-    package static func text(_ instances: [Instance], _ host: HostFigures, isDetailed: Bool) -> String {
-        let programs = instances.map { ProgramFigures($0, host) }
-        let troubled = instances.filter { $0.stateTrouble?.stops == true || isDetailed }
+    package static func text(_ instances: [Instance], _ host: HostMetrics, isDetailed: Bool) -> String {
+        let programs = instances.map { ProgramMetrics($0, host) }
+        let troubled = instances.filter { $0.stateStoreProblem?.stops == true || isDetailed }
         return StatusReport.table(instances, programs) + (isDetailed ? "" : host.troubleLines)
-            + troubled.map(\.toldTrouble).joined() + instances.map(unprotected).joined()
-            + (isDetailed ? zip(instances, programs).map(StatusReport.details).joined() : "")
+            + troubled.map(\.stateProblemText).joined() + instances.map(missingProtectionsText).joined()
+            + (isDetailed ? zip(instances, programs).map(StatusReport.detailsText).joined() : "")
     }
 
     /// Returns the protections that an instance lacks because it runs with `mesh-launch --beside`. Empty for other instances.
-    private static func unprotected(_ instance: Instance) -> String {
+    private static func missingProtectionsText(_ instance: Instance) -> String {
         let exposed: [String] = instance.report["exposed_ports"].list.compactMap(\.text).map {
             "port \($0) is open to the network now; make the program listen on 127.0.0.1"
         }
@@ -30,7 +30,7 @@ package enum StatusReport {
             + lines.map { "  \(Table.sanitized($0))\n" }.joined()
     }
 
-    private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {
+    private static func table(_ instances: [Instance], _ programs: [ProgramMetrics]) -> String {
         let hasPrograms = programs.contains(where: \.isKnown)
         var table = Table(
             [
@@ -55,7 +55,7 @@ package enum StatusReport {
         return table.text
     }
 
-    private static func details(_ instance: Instance, _ program: ProgramFigures) -> String {
+    private static func detailsText(_ instance: Instance, _ program: ProgramMetrics) -> String {
         let report = instance.report
         var facts = Table(["", ""])
         facts.add(["identity", report["identity"].text ?? "-"])
@@ -65,7 +65,7 @@ package enum StatusReport {
             report["\(name)_pid"].integer.map { "\(name) \($0)" }
         }
         facts.add(["processes", processes.joined(separator: ", ")])
-        for fact in program.facts { facts.add(fact) }
+        for fact in program.statusRows { facts.add(fact) }
         facts.add(["certificate until", report["certificate"]["not_after"].text ?? "-"])
         let head = report["policy_head"]
         let epochs = [
@@ -81,11 +81,12 @@ package enum StatusReport {
         if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
         facts.add(["directory", instance.directory])
         // The facts table has no titles, so its header is just a newline.
-        return facts.text + published(report["published"].list) + channels(report)
-            + calls(report["calls"].list) + instances(report["calls"].list) + peers(report["peers"].list)
+        return facts.text + publishedPortsTable(report["published"].list) + channelsTable(report)
+            + callsTable(report["calls"].list) + calleeInstancesTable(report["calls"].list)
+            + peersTable(report["peers"].list)
     }
 
-    private static func published(_ entries: [JSON]) -> String {
+    private static func publishedPortsTable(_ entries: [JSON]) -> String {
         guard !entries.isEmpty else { return "" }
         var table = Table(["PUBLISHED", "TO", "FOR", "STATE", ">CLIENTS"])
         for entry in entries {
@@ -105,7 +106,7 @@ package enum StatusReport {
         return "\n" + table.text
     }
 
-    private static func channels(_ report: JSON) -> String {
+    private static func channelsTable(_ report: JSON) -> String {
         let ends = [("to", report["publishes_to"].list), ("from", report["hears"].list)]
         guard ends.contains(where: { !$0.1.isEmpty }) else { return "" }
         var table = Table(["CHANNELS", ">MESSAGES", ">MISSED", ">DENIED"])
@@ -120,7 +121,7 @@ package enum StatusReport {
         return "\n" + table.text
     }
 
-    private static func calls(_ calls: [JSON]) -> String {
+    private static func callsTable(_ calls: [JSON]) -> String {
         guard !calls.isEmpty else { return "\nNo calls are configured.\n" }
         var table = Table(["CALLS", "STATE", "PORTS"])
         for call in calls {
@@ -136,7 +137,7 @@ package enum StatusReport {
     }
 
     /// The table of instances that receive the flows of the workload's calls.
-    private static func instances(_ calls: [JSON]) -> String {
+    private static func calleeInstancesTable(_ calls: [JSON]) -> String {
         var table = Table([
             "INSTANCE", "OF", "VERSION", "HOST", "ZONE", "NEAR", ">LATENCY", ">FLOWS", ">SHARE", "LEFT OUT",
         ])
@@ -159,7 +160,7 @@ package enum StatusReport {
         return calls.contains { !$0["instances"].list.isEmpty } ? "\n" + table.text : ""
     }
 
-    private static func peers(_ peers: [JSON]) -> String {
+    private static func peersTable(_ peers: [JSON]) -> String {
         guard !peers.isEmpty else { return "" }
         var table = Table(["PEER", "STATE", "ENDPOINT", ">FLOWS", "PATH"])
         for peer in peers {

@@ -24,11 +24,11 @@ package final class RecordFollower {
     deinit { if descriptor >= 0 { close(descriptor) } }
 
     /// Returns the complete lines appended since the last call.
-    package func lines() -> [[UInt8]] {
+    package func readNewLines() -> [[UInt8]] {
         var lines: [[UInt8]] = []
         read(&lines)
         // Bound the loop, because only a few rotations can have happened since the last call.
-        for _ in 0..<8 where isReplaced {
+        for _ in 0..<8 where wasRotated {
             // Read lines appended between the last read and the rename.
             read(&lines)
             let next = open(path, O_RDONLY | O_CLOEXEC)
@@ -42,7 +42,7 @@ package final class RecordFollower {
         return lines
     }
 
-    private var isReplaced: Bool {
+    private var wasRotated: Bool {
         guard let now = FileIdentity(path: path) else { return false }
         return FileIdentity(descriptor: descriptor) != now
     }

@@ -21,7 +21,7 @@ package struct TapLine {
         let event = flow.event + String(repeating: " ", count: max(0, 7 - flow.event.count))
         var parts = [
             "\(record["time"].text ?? "-")  \(event)  \(flow.name("src")) -> "
-                + (flow.tried ?? "\(flow.name("dst")) \(flow.service)")
+                + (flow.refusedTarget ?? "\(flow.name("dst")) \(flow.service)")
         ]
         switch flow.event {
         case "close":

@@ -50,17 +50,17 @@ package enum RequestsReport {
             ]
             let counts: [String] = ["errors", "refused"].map { "\(row[$0].integer ?? 0)" }
             let latencies: [String] = ["p50_us", "p99_us"].map { key in
-                row[key].integer.map { TopWatch.decimal(Double($0) / 1_000) + " ms" } ?? "-"
+                row[key].integer.map { TopWatch.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
             }
             let host: [String] = ownHost.map { [row["host"].text ?? $0] } ?? []
-            table.add(names + [TopWatch.decimal(rate)] + counts + latencies + host)
+            table.add(names + [TopWatch.formatOneDecimal(rate)] + counts + latencies + host)
         }
         return "\n" + table.text
     }
 
-    package static func answer(hosts: HostSelection, _ paths: MeshPaths) throws -> CommandOutput {
+    package static func commandOutput(hosts: HostSelection, _ paths: MeshPaths) throws -> CommandOutput {
         var view = try DomainView(hosts, paths, about: nil) { true }
         let rows: [JSON] = rows(in: try TopWatch.reports(of: nil, in: &view))
-        return view.completing(CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
+        return view.addingHostWarnings(CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
     }
 }

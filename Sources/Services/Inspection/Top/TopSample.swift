@@ -19,7 +19,7 @@ struct TopSample {
     let processor: Double
     let memory: Int
     /// The program's own resource usage, whereas `processor` and `memory` measure the sidecar.
-    var program = ProgramFigures(.null)
+    var program = ProgramMetrics(.null)
     let recordsLost: Int
     let isPressed: Bool
     let requests: [RequestSeries.Key: RequestSeries]
@@ -38,39 +38,39 @@ struct TopSample {
     static func all(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
-        let host = HostFigures(paths)
+        let host = HostMetrics(paths)
         return zip(instances, answers).map { instance, answer in
             var sample = TopSample(
                 instance, metrics: (try? answer.get())?.text ?? "",
                 at: MonotonicTime.millisecondsExcludingSuspend())
-            sample.program = ProgramFigures(instance, host)
+            sample.program = ProgramMetrics(instance, host)
             return sample
         }
     }
 
     init(_ instance: Instance, metrics: String, at time: Int) {
         self.instance = instance
-        let sums = TopSample.sums(of: metrics)
+        let sums = TopSample.metricTotals(of: metrics)
         peers = instance.report["peers"].list.count
         flowsOpen = instance.report["flows_open"].integer ?? 0
         opened = sums["tcp_open_total"] ?? 0
         sent = sums["tcp_write_bytes_total"] ?? 0
         received = sums["tcp_read_bytes_total"] ?? 0
-        denied = TopSample.count(sums["mesh_denied_total"])
-        cut = TopSample.count(sums["mesh_flows_cut_total"])
+        denied = TopSample.roundedInteger(sums["mesh_denied_total"])
+        cut = TopSample.roundedInteger(sums["mesh_flows_cut_total"])
         let processes: [String] = ["process", "mesh_state", "mesh_http"]
         processor = processes.reduce(0) { $0 + (sums[$1 + "_cpu_seconds_total"] ?? 0) }
-        memory = processes.reduce(0) { $0 + TopSample.count(sums[$1 + "_resident_memory_bytes"]) }
-        recordsLost = TopSample.count(sums["mesh_records_lost"])
+        memory = processes.reduce(0) { $0 + TopSample.roundedInteger(sums[$1 + "_resident_memory_bytes"]) }
+        recordsLost = TopSample.roundedInteger(sums["mesh_records_lost"])
         isPressed = (sums["mesh_records_pressed"] ?? 0) > 0
         requests = RequestSeries.all(in: metrics)
         takenAt = time
     }
 
-    private static func count(_ value: Double?) -> Int { Int(exactly: (value ?? 0).rounded()) ?? 0 }
+    private static func roundedInteger(_ value: Double?) -> Int { Int(exactly: (value ?? 0).rounded()) ?? 0 }
 
     /// Returns the sum of each metric's samples. Queue drops are included only for the `records` and `disk` queues.
-    private static func sums(of metrics: String) -> [String: Double] {
+    private static func metricTotals(of metrics: String) -> [String: Double] {
         var sums: [String: Double] = [:]
         for line in metrics.split(separator: "\n") where !line.hasPrefix("#") {
             guard let space = line.lastIndex(of: " "), let value = Double(line[line.index(after: space)...])
@@ -104,16 +104,18 @@ struct TopSample {
             opened: (opened - (old?.opened ?? 0)) / seconds, sent: (sent - (old?.sent ?? 0)) / seconds,
             received: (received - (old?.received ?? 0)) / seconds,
             processor: (processor - (old?.processor ?? 0)) / seconds,
-            programProcessor: program.processor.map { ($0 - (old?.program.processor ?? 0)) / seconds })
+            programProcessor: program.cpuSeconds.map { ($0 - (old?.program.cpuSeconds ?? 0)) / seconds })
     }
 
     func json(since before: TopSample?) -> JSON {
         .object([
             "workload": .text(instance.workload), "instance": .text(instance.id),
             "state": .text(instance.state), "peers": .number(peers), "flows_open": .number(flowsOpen),
-            "flows_opened": .number(TopSample.count(opened)), "bytes_sent": .number(TopSample.count(sent)),
-            "bytes_recv": .number(TopSample.count(received)), "denied": .number(denied), "cut": .number(cut),
-            "cpu_ms": .number(TopSample.count(processor * 1000)), "memory_bytes": .number(memory),
+            "flows_opened": .number(TopSample.roundedInteger(opened)),
+            "bytes_sent": .number(TopSample.roundedInteger(sent)),
+            "bytes_recv": .number(TopSample.roundedInteger(received)), "denied": .number(denied),
+            "cut": .number(cut),
+            "cpu_ms": .number(TopSample.roundedInteger(processor * 1000)), "memory_bytes": .number(memory),
             "program": program.json,
             "records_lost": .number(recordsLost), "records_pressed": .bool(isPressed),
             "uptime_seconds": .number(instance.report["uptime_seconds"].integer ?? 0),

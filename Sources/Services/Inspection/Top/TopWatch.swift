@@ -21,7 +21,7 @@ package struct TopWatch {
         self.workload = workload
     }
 
-    package mutating func report() throws(CommandError) -> JSON {
+    package mutating func sampleReport() throws(CommandError) -> JSON {
         let samples = try TopSample.all(in: reports.paths).filter { sample in
             reports.isShown(sample.instance.workload, named: workload != nil)
                 && workload.map(sample.instance.matchesName) ?? true
@@ -31,7 +31,7 @@ package struct TopWatch {
         }
         let requests: [JSON] = samples.flatMap { RequestsReport.rows(of: $0, since: before[$0.instance.id]) }
         before = Dictionary(samples.map { ($0.instance.id, $0) }) { $1 }
-        let host = HostFigures(reports.paths)
+        let host = HostMetrics(reports.paths)
         return .object([
             "machine": host.json, "troubles": .text(host.troubleLines), "rows": .list(rows),
             "instances": .list(samples.map { $0.json(since: nil) }), "requests": .list(requests),
@@ -43,25 +43,29 @@ package struct TopWatch {
         host: String?, report: JSON
     )] {
         var own = TopWatch(paths: view.paths, workload: workload)
-        let reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.report())] : []
+        let reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.sampleReport())] : []
         return reports
-            + (try view.gatherOthers(HostQuery(kind: .top, name: workload)).map { ($0.host, $0.report) })
+            + (try view.gatherRemoteReports(HostQuery(kind: .top, name: workload)).map {
+                ($0.host, $0.report)
+            })
     }
 
     private func cells(_ sample: TopSample) -> [String] {
         let rates = sample.rates(since: before[sample.instance.id])
         return [
             sample.instance.workload, sample.instance.label, sample.instance.state, "\(sample.peers)",
-            "\(sample.flowsOpen)", TopWatch.decimal(rates.opened), HumanReadable.bytes(Int(rates.sent)),
+            "\(sample.flowsOpen)", TopWatch.formatOneDecimal(rates.opened),
+            HumanReadable.bytes(Int(rates.sent)),
             HumanReadable.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
-            rates.programProcessor.map { TopWatch.decimal($0 * 100) + sample.program.processorLimit } ?? "-",
+            rates.programProcessor.map { TopWatch.formatOneDecimal($0 * 100) + sample.program.cpuLimitSuffix }
+                ?? "-",
             sample.program.memory, sample.program.restarts, sample.program.health,
-            TopWatch.decimal(rates.processor * 100), HumanReadable.bytes(sample.memory),
+            TopWatch.formatOneDecimal(rates.processor * 100), HumanReadable.bytes(sample.memory),
             sample.isPressed ? "PRESSED" : sample.recordsLost > 0 ? "\(sample.recordsLost) lost" : "kept",
         ]
     }
 
-    static func decimal(_ value: Double) -> String {
+    static func formatOneDecimal(_ value: Double) -> String {
         let tenths = Int((max(0, min(value, 1e12)) * 10).rounded())
         return "\(tenths / 10).\(tenths % 10)"
     }

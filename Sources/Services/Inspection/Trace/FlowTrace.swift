@@ -29,9 +29,9 @@ package struct FlowTrace {
         }
 
         var event: String { isLive ? "live" : record["event"].text ?? "?" }
-        var sent: Int? { record["bytes_sent"].integer }
+        var sentText: Int? { record["bytes_sent"].integer }
         var received: Int? { record["bytes_recv"].integer }
-        var isEnd: Bool { event == "close" || event == "refused" }
+        var isFinalRecord: Bool { event == "close" || event == "refused" }
     }
 
     /// A value on which the two ends disagree.
@@ -61,12 +61,12 @@ package struct FlowTrace {
         }
         let entry = Entry(
             side: side, workload: workload, instance: instance, record: record, isLive: isLive)
-        entries.insert(entry, at: position(of: entry.time))
+        entries.insert(entry, at: insertionIndex(of: entry.time))
         return true
     }
 
     /// Searches backwards for the insertion point, since records mostly arrive in time order.
-    private func position(of time: String) -> Int {
+    private func insertionIndex(of time: String) -> Int {
         var position = entries.count
         while position > 0, time < entries[position - 1].time { position -= 1 }
         return position
@@ -81,18 +81,18 @@ package struct FlowTrace {
     }
 
     /// A side's latest entry: its closing record if the flow has ended, else its current state.
-    func last(_ side: Side) -> Entry? {
+    func latestEntry(_ side: Side) -> Entry? {
         let own = entries.filter { $0.side == side }
-        return own.last(where: \.isEnd) ?? own.last(where: \.isLive) ?? own.last
+        return own.last(where: \.isFinalRecord) ?? own.last(where: \.isLive) ?? own.last
     }
 
     /// The sides for which no record was found.
-    var silent: [Side] { Side.allCases.filter { last($0) == nil } }
+    var sidesWithoutRecords: [Side] { Side.allCases.filter { latestEntry($0) == nil } }
 
     // MARK: Differences between the two sides
 
     var differences: [Difference] {
-        guard let caller = last(.caller), let callee = last(.callee) else { return [] }
+        guard let caller = latestEntry(.caller), let callee = latestEntry(.callee) else { return [] }
         var found: [Difference] = []
         func compare(_ what: String, _ caller: String?, _ callee: String?) {
             guard let caller, let callee, !caller.isEmpty, !callee.isEmpty, caller != callee else { return }
@@ -109,25 +109,30 @@ package struct FlowTrace {
             "port", caller.record["port"].integer.map(String.init),
             callee.record["port"].integer.map(String.init))
         compare("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
-        compare("policy head", FlowTrace.head(caller.record), FlowTrace.head(callee.record))
+        compare(
+            "policy head", FlowTrace.policyHeadText(caller.record), FlowTrace.policyHeadText(callee.record))
         compare("state", FlowTrace.state(caller), FlowTrace.state(callee))
         // Compare byte counts only after both sides have closed, because an open flow may have bytes in transit.
-        guard caller.isEnd, callee.isEnd else { return found }
+        guard caller.isFinalRecord, callee.isFinalRecord else { return found }
         compare("reason", caller.record["reason"].text, callee.record["reason"].text)
-        if caller.sent != callee.received {
-            compare("bytes to the callee", FlowTrace.sent(caller.sent), FlowTrace.got(callee.received))
+        if caller.sentText != callee.received {
+            compare(
+                "bytes to the callee", FlowTrace.sentText(caller.sentText),
+                FlowTrace.receivedText(callee.received))
         }
-        if caller.received != callee.sent {
-            compare("bytes to the caller", FlowTrace.got(caller.received), FlowTrace.sent(callee.sent))
+        if caller.received != callee.sentText {
+            compare(
+                "bytes to the caller", FlowTrace.receivedText(caller.received),
+                FlowTrace.sentText(callee.sentText))
         }
         return found
     }
 
-    private static func sent(_ count: Int?) -> String? { count.map { "sent \($0)" } }
-    private static func got(_ count: Int?) -> String? { count.map { "received \($0)" } }
-    private static func state(_ entry: Entry) -> String { entry.isEnd ? "ended" : "open" }
+    private static func sentText(_ count: Int?) -> String? { count.map { "sent \($0)" } }
+    private static func receivedText(_ count: Int?) -> String? { count.map { "received \($0)" } }
+    private static func state(_ entry: Entry) -> String { entry.isFinalRecord ? "ended" : "open" }
 
-    private static func head(_ record: JSON) -> String? {
+    private static func policyHeadText(_ record: JSON) -> String? {
         let head = record["policy"]["head"]
         guard let epoch = head["epoch"].integer, let hash = head["hash"].text else { return nil }
         return "\(epoch)/\(hash.prefix(8))"

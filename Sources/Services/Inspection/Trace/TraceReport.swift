@@ -13,14 +13,18 @@ package struct TraceReport {
     }
 
     /// The exit code: 0 if both ends' records agree, or 3 if they differ or either end has no records.
-    package var exitCode: Int32 { differences.isEmpty && trace.silent.isEmpty ? 0 : 3 }
+    package var exitCode: Int32 { differences.isEmpty && trace.sidesWithoutRecords.isEmpty ? 0 : 3 }
 
     // MARK: Text
 
-    package var text: String { Table.sanitized(title) + "\n" + ends + "\n" + timeline + "\n" + verdict }
+    package var text: String {
+        Table.sanitized(title) + "\n" + endsSummary + "\n" + timeline + "\n" + conclusionText
+    }
 
     private var title: String {
-        guard let entry = trace.last(.caller) ?? trace.last(.callee) else { return "flow \(trace.id)" }
+        guard let entry = trace.latestEntry(.caller) ?? trace.latestEntry(.callee) else {
+            return "flow \(trace.id)"
+        }
         let flow = Flow(json: entry.record)
         let port = "\(entry.record["port"].integer ?? 0)/\(entry.record["protocol"].text ?? "?")"
         return "flow \(trace.id): \(flow.name("src")) -> \(flow.name("dst")) \(port)"
@@ -28,8 +32,8 @@ package struct TraceReport {
 
     /// The summary of both ends: the identities, listed once, and the addresses and verdict that each end recorded. Mismatched
     /// identities are reported among the differences.
-    private var ends: String {
-        guard let any = trace.last(.caller) ?? trace.last(.callee) else { return "" }
+    private var endsSummary: String {
+        guard let any = trace.latestEntry(.caller) ?? trace.latestEntry(.callee) else { return "" }
         var facts = Table(["", ""])
         for (title, key) in [("from", "src"), ("to", "dst")] {
             let end = any.record[key]
@@ -38,7 +42,7 @@ package struct TraceReport {
             facts.add([title, identity + version])
         }
         for side in FlowTrace.Side.allCases {
-            guard let entry = trace.last(side) else { continue }
+            guard let entry = trace.latestEntry(side) else { continue }
             func address(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
             facts.add([
                 side.rawValue,
@@ -54,7 +58,7 @@ package struct TraceReport {
         var table = Table(["TIME", "END", "EVENT", ">SENT", ">RECEIVED", ">AGE", "REASON"])
         for entry in trace.entries {
             table.add([
-                entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.sent),
+                entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.sentText),
                 HumanReadable.bytes(entry.received),
                 HumanReadable.duration(milliseconds: entry.record["duration_ms"].integer),
                 entry.record["reason"].text ?? "",
@@ -64,8 +68,8 @@ package struct TraceReport {
         return table.text + more
     }
 
-    private var verdict: String {
-        var lines = trace.silent.map { side in
+    private var conclusionText: String {
+        var lines = trace.sidesWithoutRecords.map { side in
             "The \(side.rawValue)'s records were not found: it runs on another host or as another user, its"
                 + " files were deleted, or it recorded nothing."
         }
@@ -96,7 +100,8 @@ package struct TraceReport {
         }
         return .object([
             "flow_id": .text(trace.id), "agrees": .bool(exitCode == 0),
-            "missing": .list(trace.silent.map { .text($0.rawValue) }), "differences": .list(differing),
+            "missing": .list(trace.sidesWithoutRecords.map { .text($0.rawValue) }),
+            "differences": .list(differing),
             "timeline": .list(timeline), "omitted": .number(trace.omitted),
         ])
     }

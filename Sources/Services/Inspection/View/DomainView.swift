@@ -46,7 +46,7 @@ package struct DomainView {
         try self.init(knowing: options, paths)
         let meant = name.map(workloads(called:))
         if options.host == nil, meant?.isEmpty == true, isHere() { return }
-        choose(for: meant ?? [])
+        chooseHosts(for: meant ?? [])
     }
 
     /// Loads the domain's hosts and workloads, without choosing which hosts to query.
@@ -82,18 +82,18 @@ package struct DomainView {
     /// Chooses the remote hosts to query, and records warnings about those that can't be queried.
     ///
     /// - Parameter workloads: empty if the query is about all workloads, or about a name that no host is known to have.
-    package mutating func choose(for workloads: [WorkloadName]) {
+    package mutating func chooseHosts(for workloads: [WorkloadName]) {
         guard let domain else { return }
         let others = known.filter { $0.hostStatus.host != own }
         if known.isEmpty {
-            note("no status from other hosts yet, so only this host is shown; see mesh hosts")
+            addWarning("no status from other hosts yet, so only this host is shown; see mesh hosts")
         }
         guard !others.isEmpty else { return }
         guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayOperate) else {
             let subject = workloads.first.map { " for \($0)" } ?? ""
             let advice = OperatingHosts.advice(paths, or: "mesh trust operator-key")
             if !includesOwn { exitCode = 1 }
-            return note("cannot query other hosts: this host has no operator key\(subject); \(advice)")
+            return addWarning("cannot query other hosts: this host has no operator key\(subject); \(advice)")
         }
         for other in others {
             if other.hostStatus.details.instances == nil {
@@ -101,7 +101,7 @@ package struct DomainView {
                     workloads.isEmpty || workloads.contains($0.workload)
                 }
                 if isConcerned {
-                    note(
+                    addWarning(
                         "cannot query \(other.hostStatus.host), which runs an earlier release; run"
                             + " this command on that host"
                     )
@@ -109,25 +109,25 @@ package struct DomainView {
             } else if other.isAlive {
                 hosts.append(other.hostStatus.host)
             } else {
-                fail(other.hostStatus.host, .silence)
+                recordFailure(other.hostStatus.host, .silence)
             }
         }
         hosts.sort()
     }
 
-    package func isLost(_ host: String) -> Bool {
+    package func isUnreachable(_ host: String) -> Bool {
         known.contains { $0.hostStatus.host == host && !$0.isAlive }
     }
 
-    package mutating func fail(_ host: String, _ failure: CommandError) {
+    package mutating func recordFailure(_ host: String, _ failure: CommandError) {
         exitCode = 1
-        note(
+        addWarning(
             failure == .silence
                 ? "\(host) doesn't answer, so its results are missing; \(failure.fix)" : "\(host): \(failure)"
         )
     }
 
-    private mutating func note(_ text: String) { warning += Table.sanitized("mesh: \(text)") + "\n" }
+    private mutating func addWarning(_ text: String) { warning += Table.sanitized("mesh: \(text)") + "\n" }
 
     /// Returns and clears the accumulated warnings.
     package mutating func takeWarning() -> String {
@@ -136,17 +136,17 @@ package struct DomainView {
     }
 
     /// Sends `query` to the selected hosts and returns their reports. The local report comes first, with a nil host name.
-    package mutating func gather(_ query: HostQuery) throws -> [(host: String?, report: JSON)] {
+    package mutating func gatherReports(_ query: HostQuery) throws -> [(host: String?, report: JSON)] {
         let first = includesOwn ? [(String?.none, try HostReports(paths: paths).answer(query))] : []
-        return try first + gatherOthers(query).map { ($0.host, $0.report) }
+        return try first + gatherRemoteReports(query).map { ($0.host, $0.report) }
     }
 
-    package mutating func gatherOthers(_ query: HostQuery) throws -> [(host: String, report: JSON)] {
-        guard let calls = try call(query) else { return [] }
+    package mutating func gatherRemoteReports(_ query: HostQuery) throws -> [(host: String, report: JSON)] {
+        guard let calls = try startRemoteQuery(query) else { return [] }
         var reports: [(host: String, report: JSON)] = []
         while !calls.hostsWithOpenCalls.isEmpty {
             for (host, event) in calls.events(of: calls.hostsWithOpenCalls) {
-                if case .failed(let failure) = event { fail(host, failure) }
+                if case .failed(let failure) = event { recordFailure(host, failure) }
                 if case .bytes(let bytes) = event { reports.append((host, JSON(parsing: bytes) ?? .null)) }
             }
         }
@@ -156,7 +156,7 @@ package struct DomainView {
     /// Starts `query` on the selected remote hosts. Returns nil if there are none.
     ///
     /// - Parameter lasts: whether the query is long-running, so that unreachable hosts are also called once they return.
-    package func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
+    package func startRemoteQuery(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
         if lasts { domain?.runner.disconnect() }
         let silent = known.filter {
             lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
@@ -168,7 +168,7 @@ package struct DomainView {
     }
 
     /// Returns `answer` with the warnings and the exit code for the hosts that couldn't be queried.
-    package func completing(_ answer: CommandOutput) -> CommandOutput {
+    package func addingHostWarnings(_ answer: CommandOutput) -> CommandOutput {
         CommandOutput(
             text: answer.text, exitCode: answer.exitCode == 0 ? exitCode : answer.exitCode,
             warning: answer.warning + warning)

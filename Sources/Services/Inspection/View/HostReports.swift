@@ -25,7 +25,7 @@ package struct HostReports {
         case .edges: return try edges(in: records(nil))
         case .status:
             let found = try instances(query.name, withCarriers: true)
-            let host = HostFigures(paths)
+            let host = HostMetrics(paths)
             return .object([
                 "instances": StatusReport.json(found, host), "ready": .bool(found.allSatisfy(\.isReady)),
                 "text": .text(StatusReport.text(found, host, isDetailed: query.name != nil)),
@@ -34,8 +34,8 @@ package struct HostReports {
             let name = query.name ?? ""
             let found = try instances(nil).filter { $0.matchesName(name) }
             return .object([
-                "ends": .list(HostReports.told(by: found)),
-                "ended": .list(lastRights(of: name).map { .text($0.hex) }),
+                "ends": .list(HostReports.instanceReports(by: found)),
+                "ended": .list(lastSavedConfigurations(of: name).map { .text($0.hex) }),
             ])
         case .processes: return try InstanceProcesses.answer(query, paths, covers: covers)
         case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .runs, .upgrade:
@@ -59,12 +59,12 @@ package struct HostReports {
 
     func records(_ name: String?, among all: [StoredRecords]? = nil) -> [StoredRecords] {
         (all ?? StoredRecords.all(in: paths)).filter {
-            isShown($0.workload, named: name != nil) && name.map($0.isCalled) ?? true
+            isShown($0.workload, named: name != nil) && name.map($0.matchesName) ?? true
         }
     }
 
     /// Returns whether a workload of this name runs on this host or has flow records here.
-    package func knows(_ name: String) -> Bool {
+    package func knowsWorkload(_ name: String) -> Bool {
         !records(name).isEmpty || (try? instances(name).isEmpty) == false
     }
 
@@ -113,32 +113,35 @@ package struct HostReports {
             for flow in file.tail(bytes: HostReports.tailBytes) { refusals.add(flow, from: file) }
         }
         if let name {
-            for file in records(nil, among: kept).filter({ !$0.isCalled(name) }).prefix(
+            for file in records(nil, among: kept).filter({ !$0.matchesName(name) }).prefix(
                 HostReports.callersMaximum)
             {
                 refusals.add(callsTo: name, from: file, bytes: HostReports.tailBytes / 8)
             }
         }
-        for instance in try self.instances(nil, among: running) { refusals.count(instance) }
+        for instance in try self.instances(nil, among: running) { refusals.updateCounts(instance) }
         var configurations: [WorkloadConfiguration] = instances.compactMap(\.configuration)
         // If no instance is running, use its last saved configuration, because a program whose egress fails often exits before
         // the user investigates.
         if let name, instances.isEmpty {
-            configurations = lastRights(of: name).compactMap { try? WorkloadConfiguration(canonical: $0) }
+            configurations = lastSavedConfigurations(of: name).compactMap {
+                try? WorkloadConfiguration(canonical: $0)
+            }
         }
         let egress: [EgressProblem] = EgressProblem.all(in: configurations)
         return .object([
             "known": .bool(!files.isEmpty || !instances.isEmpty),
             "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
-            "states": .list(instances.compactMap(\.troubleJSON)),
+            "states": .list(instances.compactMap(\.stateProblemJSON)),
             "egress": .list(egress.map(\.json)),
-            "text": .text(instances.map(\.toldTrouble).joined() + egress.map(\.text).joined()),
+            "text": .text(instances.map(\.stateProblemText).joined() + egress.map(\.text).joined()),
         ])
     }
 
-    private func lastRights(of name: String) -> [[UInt8]] {
+    private func lastSavedConfigurations(of name: String) -> [[UInt8]] {
         let workloads = Set(
-            StoredRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
+            StoredRecords.all(in: paths).filter { covers($0.workload) && $0.matchesName(name) }.map(
+                \.workload))
         return workloads.sorted().compactMap { workload in
             try? FileContent.read(paths.accessRulesFile(workload), atMost: 1 << 20)
         }
@@ -150,7 +153,7 @@ package struct HostReports {
     private static let callersMaximum = 64
 
     /// Returns each instance's status, configuration and leaf certificate, in the format that `ExplainedEnd` reads.
-    package static func told(by instances: [Instance]) -> [JSON] {
+    package static func instanceReports(by instances: [Instance]) -> [JSON] {
         let configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) })
         let certificates = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })
         return instances.indices.map { index in

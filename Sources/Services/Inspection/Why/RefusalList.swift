@@ -31,10 +31,12 @@ package struct RefusalList {
             workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
             workload: file.workload, direction: flow.json["direction"].text ?? "",
-            source: flow.json["src"]["identity"].text ?? "", tried: refusal.tried, rule: refusal.rule)
+            source: flow.json["src"]["identity"].text ?? "", tried: refusal.attemptedDestination,
+            rule: refusal.rule)
         refusal.isForeseen =
             found[key]?.isForeseen != false && flow.event == "denied" && flow.json["tried"] == .null
-            && flow.json["flow_id"] == .null && refusal.name("src") != nil && refusal.name("dst") != nil
+            && flow.json["flow_id"] == .null && refusal.workloadName("src") != nil
+            && refusal.workloadName("dst") != nil
         if refusal.time >= found[key]?.time ?? "" { found[key] = refusal }
         found[key]?.isForeseen = refusal.isForeseen
         var tally = tallies[key]?[file.instance] ?? Tally()
@@ -47,7 +49,9 @@ package struct RefusalList {
     mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
         let name = MeshNames.replacingUnderscores(callee)
         for flow in file.tail(bytes: bytes) {
-            guard let called = ReportedRefusal(workload: file.workload, record: flow, time: "").name("dst"),
+            guard
+                let called = ReportedRefusal(workload: file.workload, record: flow, time: "").workloadName(
+                    "dst"),
                 called.name == name || called.description == name
             else { continue }
             add(flow, from: file)
@@ -55,7 +59,7 @@ package struct RefusalList {
     }
 
     /// Updates the counts and times of known refusals from the live counters of a running instance's sidecar.
-    package mutating func count(_ instance: Instance) {
+    package mutating func updateCounts(_ instance: Instance) {
         for entry in instance.report["refusals"].list {
             for key in found.keys
             where key.workload == instance.workload && key.tried == entry["tried"].text
@@ -74,14 +78,14 @@ package struct RefusalList {
             var refusal = refusal
             refusal.count = (tallies[key] ?? [:]).values.reduce(0) { $0 + max($1.records, $1.counted) }
             return refusal
-        }.sorted { ($0.time, $0.tried) > ($1.time, $1.tried) }
+        }.sorted { ($0.time, $0.attemptedDestination) > ($1.time, $1.attemptedDestination) }
     }
 
     /// Returns `refusals` newest first. If both ends recorded the same refusal, only the caller's record is retained.
-    package static func toldOnce(_ refusals: [ReportedRefusal]) -> [ReportedRefusal] {
-        let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.ends))
-        return refusals.filter { $0.isOutbound || !callers.contains($0.ends) }.sorted {
-            ($0.time, $0.tried) > ($1.time, $1.tried)
+    package static func deduplicated(_ refusals: [ReportedRefusal]) -> [ReportedRefusal] {
+        let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.deduplicationKey))
+        return refusals.filter { $0.isOutbound || !callers.contains($0.deduplicationKey) }.sorted {
+            ($0.time, $0.attemptedDestination) > ($1.time, $1.attemptedDestination)
         }
     }
 }

@@ -26,19 +26,19 @@ package struct ReportedRefusal {
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
 
     /// The fields that both ends' records have in common.
-    var ends: [String] {
+    var deduplicationKey: [String] {
         ["src", "dst"].map { record.json[$0]["identity"].text ?? "" }
             + [record.json["port"].integer.map(String.init) ?? "", rule]
     }
 
-    package func name(_ end: String) -> WorkloadName? {
+    package func workloadName(_ end: String) -> WorkloadName? {
         record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
     }
 
     /// The destination that the caller tried to reach, such as `web.mesh:81`, `example.com` or an address.
-    package var tried: String {
+    package var attemptedDestination: String {
         if let tried = record.json["tried"].text { return tried }
-        guard let callee = name("dst") else { return record.json["dst"]["addr"].text ?? "?" }
+        guard let callee = workloadName("dst") else { return record.json["dst"]["addr"].text ?? "?" }
         let own = workload.split(separator: "/").first.map(String.init) ?? ""
         return MeshNames.dnsName(callee, namespace: own) + ":\(record.json["port"].integer ?? 0)"
     }
@@ -58,12 +58,12 @@ package struct ReportedRefusal {
     /// The suggested fix. Computed from the callee's configuration if that is known, and otherwise taken from the record. Each is
     /// the fallback for the other, so that older records get a fix too.
     var fix: String? {
-        if isCalleeManaged, let callee = name("dst"), rule == Remedy.notRunning {
+        if isCalleeManaged, let callee = workloadName("dst"), rule == Remedy.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
         }
         var refusal = Remedy.Refusal(
-            rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
-            destination: name("dst"), address: record.json["dst"]["addr"].text ?? "",
+            rule: rule, direction: isOutbound ? .outbound : .inbound, source: workloadName("src"),
+            destination: workloadName("dst"), address: record.json["dst"]["addr"].text ?? "",
             port: UInt16(clamping: record.json["port"].integer ?? 0),
             flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
         refusal.callee = callee
@@ -78,11 +78,12 @@ package struct ReportedRefusal {
         }
         let often = count > 1 ? " (\(count) times)" : ""
         let caller =
-            name("src").map(\.description) ?? (isOutbound ? workload : "\(WorkloadName.outsideClients)")
+            workloadName("src").map(\.description)
+            ?? (isOutbound ? workload : "\(WorkloadName.outsideClients)")
         let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")
         let lines =
             [
-                "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(tried)\(often)\(by): \(rule)"
+                "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(attemptedDestination)\(often)\(by): \(rule)"
             ]
             + (fix.map { ["    \($0)"] } ?? [])
         return lines.map { Table.sanitized($0) + "\n" }.joined()
@@ -92,7 +93,7 @@ package struct ReportedRefusal {
         .object([
             "time": .text(time), "workload": .text(workload), "direction": record.json["direction"],
             "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
-            "tried": .text(tried), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
+            "tried": .text(attemptedDestination), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
         ]).adding(record.json["request"] == .null ? [:] : ["request": record.json["request"]]).taggedWithHost(
             host)

@@ -10,33 +10,33 @@ import Workloads
 package struct WhyReport {
     package var view: DomainView
     private let workload: String?
-    private let placed: PlacedReasons?
+    private let placed: PlacementExplanation?
     private let guests: [GuestInstance]
     private let reports: [(host: String?, report: JSON)]
 
     /// Queries the selected hosts for their refused connections.
     package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
         self.workload = workload
-        placed = try workload.flatMap { try PlacedReasons($0, paths) }
+        placed = try workload.flatMap { try PlacementExplanation($0, paths) }
         guests = workload.map { GuestInstance.named($0, in: paths) } ?? []
         view = try DomainView(hosts, paths, about: workload) {
-            HostReports(paths: paths).knows(workload ?? "")
+            HostReports(paths: paths).knowsWorkload(workload ?? "")
         }
-        reports = try view.gather(HostQuery(kind: .refusals, name: workload))
+        reports = try view.gatherReports(HostQuery(kind: .refusals, name: workload))
     }
 
     package var knowsWorkload: Bool {
         placed != nil || !guests.isEmpty || reports.contains { $0.report["known"].bool == true }
     }
 
-    package func answer(last: Int, isJSON: Bool) throws -> CommandOutput {
+    package func commandOutput(last: Int, isJSON: Bool) throws -> CommandOutput {
         let paths: MeshPaths = view.paths
         let refusals = reports.flatMap { host, report in
             report["refusals"].list.map { ReportedRefusal($0, of: host) }
         }
         let instances = try Instance.all(in: paths)
-        let told = RefusalList.toldOnce(refusals).prefix(last).map { refusal in
-            guard let callee = refusal.name("dst") else { return refusal }
+        let told = RefusalList.deduplicated(refusals).prefix(last).map { refusal in
+            guard let callee = refusal.workloadName("dst") else { return refusal }
             var refusal = refusal
             refusal.isCalleeManaged = StoredOrders.spec(of: callee, in: paths) != nil
             refusal.callee =
@@ -47,7 +47,7 @@ package struct WhyReport {
         }
         if isJSON {
             var members =
-                [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
+                [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.jsonMembers ?? [])
                 + guests.jsonMembers
             let troubles = reports.flatMap { host, report in
                 report["states"].list.map { $0.taggedWithHost(host) }
@@ -57,13 +57,13 @@ package struct WhyReport {
                 report["egress"].list.map { $0.taggedWithHost(host) }
             }
             if !egress.isEmpty { members.append(.init(key: "egress", value: .list(egress))) }
-            return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
+            return view.addingHostWarnings(CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.sanitizedLines(reports.compactMap { $0.report["text"].text }.joined())
         let scope: String = (workload.map { " for \($0)" } ?? "") + (guests.isEmpty ? "" : " on the hosts")
         let none: String = Table.sanitized("No refused connections recorded\(scope).") + "\n"
         let now = WallTime.currentSeconds()
-        return view.completing(
+        return view.addingHostWarnings(
             CommandOutput(
                 text: (placed?.text ?? "") + guests.runsInGuestMessage("for its own refusals, run mesh why")
                     + states

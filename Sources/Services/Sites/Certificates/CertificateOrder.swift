@@ -31,7 +31,7 @@ package struct CertificateOrder {
     }
 
     /// A hash of the settings that affect the order's outcome. Failures recorded under other settings are ignored.
-    var settings: String {
+    var settingsHash: String {
         let texts =
             [
                 directory, site.dns, site.resolver, site.email, site.contents["trust"] ?? "",
@@ -42,7 +42,7 @@ package struct CertificateOrder {
     }
 
     func failure(in store: SiteStore) -> SiteRecord? {
-        store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settings ? $0 : nil }
+        store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settingsHash ? $0 : nil }
     }
 
     /// Returns whether the name has no certificate from its configured authority, or the certificate is due for renewal.
@@ -77,11 +77,11 @@ package struct CertificateOrder {
     }
 
     /// Orders the certificate and adds it to `store`. If the order fails, stores the failure instead.
-    func carryOut(_ store: SiteStore) throws {
+    func obtainAndStore(_ store: SiteStore) throws {
         do { try store.add([try obtain(account: store[.account]?.key ?? "", store.paths)]) } catch {
             var attempt = SiteRecord(.attempt, name)
             (attempt.what, attempt.fix) = (CommandError(error).what, CommandError(error).fix)
-            (attempt.source, attempt.failures) = (settings, (failure(in: store)?.failures ?? 0) + 1)
+            (attempt.source, attempt.failures) = (settingsHash, (failure(in: store)?.failures ?? 0) + 1)
             attempt.end = CertificateOrder.retryTime(in: attempt.what, at: WallTime.currentSeconds()) ?? 0
             attempt.isForced = store.attempt(for: name)?.isForced == true
             try store.add([attempt])
@@ -89,14 +89,14 @@ package struct CertificateOrder {
     }
 
     private func obtain(account: String, _ paths: MeshPaths) throws -> SiteRecord {
-        guard let lego = SiteTool.lego.path else { throw SiteTool.lego.missing }
+        guard let lego = SiteTool.lego.path else { throw SiteTool.lego.notInstalledError }
         let scratch = try ScratchDirectory(paths)
         // lego requires an email address, so default to `hostmaster`, which RFC 2142 defines for every domain.
         let email = site.email.isEmpty ? "hostmaster@" + name.drop { "*.".contains($0) } : site.email
         let server = String(
             directory.dropFirst("https://".count).prefix { $0 != "/" }.map { $0 == ":" ? "_" : $0 })
         let roots: String? = try site.contents["trust"].map { try scratch.write($0, to: "trust") }
-        let isFifth: Bool = CertificateOrder.isFifth(
+        let isFifth: Bool = CertificateOrder.isLegoVersion5OrLater(
             String(decoding: try ToolRun.run([lego, "--version"]).output, as: UTF8.self))
         let place = "accounts/\(server)/\(email)/"
         try scratch.write(account, to: place + (isFifth ? "" : "keys/") + "\(email).key")
@@ -144,7 +144,7 @@ package struct CertificateOrder {
     }
 
     /// Returns whether the output of `lego --version` shows version 5 or later. Debian's lego 4 reports its version as `dev`.
-    static func isFifth(_ said: String) -> Bool {
+    static func isLegoVersion5OrLater(_ said: String) -> Bool {
         Int(said.split(separator: " ").dropFirst(2).first?.drop { $0 == "v" }.prefix(while: \.isNumber) ?? "")
             ?? 0 >= 5
     }

@@ -38,7 +38,7 @@ package struct SiteExchange {
         guard let runner = try RunnerClient(paths) else {
             throw CommandError("mesh-runner isn't running", fix: "try again")
         }
-        let routes = try SitePlan.standing(runner).routes
+        let routes = try SitePlan.currentRoutes(runner).routes
         let both = [peer, HostPeer.local(paths) ?? peer]
         store = try SiteStore(paths)
         plan = SitePlan(routes)
@@ -48,12 +48,12 @@ package struct SiteExchange {
         ).digest(.domain)
     }
 
-    static func call(_ host: String, _ paths: MeshPaths) throws -> SiteStatus.Peer {
+    static func synchronize(_ host: String, _ paths: MeshPaths) throws -> SiteStatus.Peer {
         let link = try HostLink(to: host, paths)
         let exchange = try SiteExchange(with: link.peer, paths)
         func ask(_ request: Message) throws -> Message {
             try link.send(.sites(request.encoded()))
-            return try exchange.take(try link.receiveBytesResponse(within: 60))
+            return try exchange.decodeAndMerge(try link.receiveBytesResponse(within: 60))
         }
         var second = exchange.message(after: try ask(exchange.message(after: nil)))
         second.awaited = exchange.commonDigest
@@ -66,7 +66,7 @@ package struct SiteExchange {
         -> HostMessage
     {
         let exchange = try SiteExchange(with: peer, paths)
-        let request = try exchange.take(bytes)
+        let request = try exchange.decodeAndMerge(bytes)
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         while !request.awaited.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             let latest = try SiteExchange(with: peer, paths)
@@ -84,7 +84,7 @@ package struct SiteExchange {
         return .bytes(answer.encoded())
     }
 
-    private func take(_ bytes: [UInt8]) throws -> Message {
+    private func decodeAndMerge(_ bytes: [UInt8]) throws -> Message {
         guard let message = Message(bytes) else { throw HostMessage.unexpected }
         if peer.mayRunEverything { try store.merge(message.records) }
         return message
@@ -93,15 +93,17 @@ package struct SiteExchange {
     private func message(after other: Message?) -> Message {
         var message = Message(ranks: store.records.mapValues(\.rank))
         guard let other else { return message }
-        message.records = store.records.values.compactMap { SiteExchange.share(of: $0, for: peer, in: plan) }
-            .filter {
-                $0.rank > other.ranks[$0.id] ?? 0
-            }
+        message.records = store.records.values.compactMap {
+            SiteExchange.permittedCopy(of: $0, for: peer, in: plan)
+        }
+        .filter {
+            $0.rank > other.ranks[$0.id] ?? 0
+        }
         return message
     }
 
     /// Returns `record` as `peer` may receive it: complete, without its private key, or nil if `peer` may not have it.
-    static func share(of record: SiteRecord, for peer: HostPeer, in plan: SitePlan) -> SiteRecord? {
+    static func permittedCopy(of record: SiteRecord, for peer: HostPeer, in plan: SitePlan) -> SiteRecord? {
         guard !peer.mayRunEverything else { return record }
         switch record.kind {
         case .account, .authority:
@@ -118,7 +120,7 @@ package struct SiteExchange {
 extension SiteExchange.Message {
     func encoded() -> [UInt8] {
         CBOR.array([
-            .members(ranks, as: CBOR.unsigned), .array(records.map(\.item)),
+            .members(ranks, as: CBOR.unsigned), .array(records.map(\.cbor)),
             .text(awaited),
             .bool(hasLego), .text(problem),
         ]).encoded()

@@ -73,7 +73,7 @@ struct SitePeers {
     var isBusy: Bool { peers.values.contains { $0.job != nil } }
 
     /// The statuses of the reachable hosts whose last exchange succeeded.
-    var answers: [String: SiteStatus.Peer] {
+    var peerStatuses: [String: SiteStatus.Peer] {
         peers.filter { $1.begun != nil && $1.failures == 0 && $1.exchangedAt != nil }.mapValues(\.status)
     }
 
@@ -91,12 +91,12 @@ struct SitePeers {
         }
     }
 
-    mutating func exchangeAgain(at now: Int) { dueSince = now }
+    mutating func scheduleExchanges(at now: Int) { dueSince = now }
 
     /// Updates the peer list, and resets the state of hosts that restarted or became unreachable.
     ///
     /// - Parameter living: the statuses of the other reachable hosts.
-    mutating func follow(_ living: [HostStatus]) {
+    mutating func updatePeers(_ living: [HostStatus]) {
         for host in Set(peers.keys).union(living.map(\.host)) {
             let begun = living.first { $0.host == host }?.begun
             if peers[host]?.begun != begun { peers[host] = Peer(begun: begun, job: peers[host]?.job) }
@@ -104,7 +104,7 @@ struct SitePeers {
     }
 
     /// Collects the results of finished exchanges, and returns whether there were any.
-    mutating func reap(at now: Int) -> Bool {
+    mutating func reapFinishedExchanges(at now: Int) -> Bool {
         var hasEnded = false
         for (host, var peer) in peers {
             guard let job = peer.job, let result = job.result() else { continue }
@@ -131,7 +131,7 @@ struct SitePeers {
         return hasEnded
     }
 
-    mutating func call(_ paths: MeshPaths, at now: Int) {
+    mutating func startDueExchanges(_ paths: MeshPaths, at now: Int) {
         for (host, peer) in peers where peer.begun != nil && peer.job == nil && now >= peer.retriesAt {
             // Poll a host with a problem every minute instead of hourly, so that a fixed problem isn't reported for long.
             let duration = peer.status.problem.isEmpty ? 3_600_000 : 60_000
@@ -144,7 +144,7 @@ struct SitePeers {
                 continue
             }
             peers[host]?.job = SiteJob {
-                let status = try SiteExchange.call(host, paths)
+                let status = try SiteExchange.synchronize(host, paths)
                 return (status.hasKeys ? "1" : "0") + (status.hasLego ? "1" : "0") + status.problem
             }
         }

@@ -48,7 +48,7 @@ package struct SiteRecord: Equatable {
     /// lifetime after the record was created.
     var renewsAt: Int { max(end - (end - begin) / 3, min(time, end) + (end - begin) / 10) }
 
-    var item: CBOR {
+    var cbor: CBOR {
         let texts = [kind.rawValue, name, host, key, certificate, source, what, fix]
         let numbers = [rank] + [time, begin, end, failures, isForced ? 1 : 0].map { UInt64(clamping: $0) }
         return .array([.texts(texts), .array(numbers.map { .unsigned($0) })])

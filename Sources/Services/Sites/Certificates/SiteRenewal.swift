@@ -39,10 +39,10 @@ package struct SiteRenewal {
 
     var isBusy: Bool { !jobs.isEmpty }
     /// Whether a key or certificate is due to be created, by this host or another.
-    var isWaiting: Bool { waiting != nil }
+    var hasDueTasks: Bool { waiting != nil }
 
     /// Collects the results of finished jobs, and returns whether there were any.
-    mutating func reap(at now: Int) -> Bool {
+    mutating func reapFinishedJobs(at now: Int) -> Bool {
         let count = jobs.count
         for (id, job) in jobs {
             guard let result = job.result() else { continue }
@@ -56,7 +56,7 @@ package struct SiteRenewal {
         return jobs.count < count
     }
 
-    private func tasks(_ plan: SitePlan, _ store: SiteStore) -> [Task] {
+    private func dueTasks(_ plan: SitePlan, _ store: SiteStore) -> [Task] {
         let now = WallTime.currentSeconds()
         var tasks: [Task] = store[.authority] == nil && !plan.ownAuthorityNames.isEmpty ? [.authority] : []
         let orders = plan.acmeNames.compactMap { CertificateOrder($0, in: plan) }
@@ -72,13 +72,13 @@ package struct SiteRenewal {
     /// - Parameters:
     ///   - host: this host's name and capabilities.
     ///   - isServing: whether Caddy is answering challenges with the current config.
-    mutating func act(
+    mutating func startDueTasks(
         _ plan: SitePlan, _ store: SiteStore, _ peers: inout SitePeers,
         host: (name: String, status: SiteStatus.Peer),
         isServing: Bool, at now: Int
     ) {
         guard now >= pausesUntil else { return }
-        let due = plan.isWanted ? tasks(plan, store) : []
+        let due = plan.isWanted ? dueTasks(plan, store) : []
         problem = nil
         guard !due.isEmpty else {
             waiting = nil
@@ -88,7 +88,7 @@ package struct SiteRenewal {
         let sites = plan.digest(.domain) + plan.digest(.host)
         if waiting?.digest != sites + store.digest { waiting = (sites + store.digest, now) }
         let waited = now - (waiting?.since ?? now)
-        let hosts = peers.answers.merging([host.name: host.status]) { $1 }.filter(\.value.hasKeys)
+        let hosts = peers.peerStatuses.merging([host.name: host.status]) { $1 }.filter(\.value.hasKeys)
         var lack: CommandError?
         let own = due.filter { task in
             var able = hosts
@@ -101,7 +101,9 @@ package struct SiteRenewal {
             } else if plan.digest(.host) != "", host.status.hasKeys {
                 return true
             }
-            if able.isEmpty { lack = host.status.hasKeys ? SiteTool.lego.missing : SiteRenewal.withoutKeys }
+            if able.isEmpty {
+                lack = host.status.hasKeys ? SiteTool.lego.notInstalledError : SiteRenewal.withoutKeys
+            }
             return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
         }
         if peers.haveExchanged(at: now) { problem = lack }
@@ -110,15 +112,15 @@ package struct SiteRenewal {
         let subject = "\(sites) \(store[.account]?.rank ?? 0)"
         if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {
             round = (subject, now)
-            peers.exchangeAgain(at: now)
+            peers.scheduleExchanges(at: now)
         }
         guard isServing, peers.haveExchanged(since: round?.time, at: now) else { return }
         for task in own where jobs[task.id] == nil && jobs.count < SiteRenewal.jobsMaximum {
             jobs[task.id] = SiteJob {
                 switch task {
-                case .account: try store.add([try ACMEAccount.record()])
-                case .authority: try store.add([try OwnAuthority.root(store.paths)])
-                case .order(let order): try order.carryOut(store)
+                case .account: try store.add([try ACMEAccount.generateRecord()])
+                case .authority: try store.add([try PrivateSiteAuthority.makeRoot(store.paths)])
+                case .order(let order): try order.obtainAndStore(store)
                 }
                 return ""
             }

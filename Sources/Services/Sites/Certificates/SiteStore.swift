@@ -26,7 +26,7 @@ package final class SiteStore {
     }
 
     /// Returns the inode, modification time and size of `path`, for change detection. Empty if the path doesn't exist.
-    static func stamp(_ path: String) -> [Int] {
+    static func changeStamp(_ path: String) -> [Int] {
         var status = stat()
         guard stat(path, &status) == 0 else { return [] }
         return [
@@ -50,13 +50,13 @@ package final class SiteStore {
     }
 
     /// A stamp that changes whenever this host creates a record, which must then be sent to the other hosts.
-    var ownChange: [Int] { SiteStore.stamp(directory + "/changed") }
+    var localChangeStamp: [Int] { SiteStore.changeStamp(directory + "/changed") }
 
     func reload() {
         let known = files
         files = [:]
         for name in FileBytes.names(in: directory) where name.hasSuffix(".record") {
-            let stamp = SiteStore.stamp("\(directory)/\(name)")
+            let stamp = SiteStore.changeStamp("\(directory)/\(name)")
             files[name] = known[name].flatMap { $0.stamp == stamp ? $0 : nil } ?? (stamp, read(name))
         }
         records = Dictionary(files.values.compactMap(\.record).map { ($0.id, $0) }) {
@@ -80,7 +80,7 @@ package final class SiteStore {
         for record in offered {
             let file = "\(record.kind.rawValue)-\(SHA256.hash(Array(record.name.utf8)).prefix(12).hex).record"
             guard record.rank > read(file)?.rank ?? 0 else { continue }
-            try KeyFiles.replace("\(directory)/\(file)", record.item.encoded())
+            try KeyFiles.replace("\(directory)/\(file)", record.cbor.encoded())
             records[record.id] = record
         }
         if areOwn { try KeyFiles.replace(directory + "/changed", []) }

@@ -16,14 +16,14 @@ package enum SiteTool: String {
         return ProgramSearch.find(named ?? rawValue, directory: "/", searchPath: "")
     }
 
-    var missing: CommandError {
+    var notInstalledError: CommandError {
         CommandError("\(rawValue) isn't installed", fix: "as root: apt install \(rawValue)")
     }
 
     /// Runs openssl with the given arguments, and returns its standard output.
     @discardableResult
     package static func openSSL(_ words: [String]) throws -> String {
-        guard let path = openssl.path else { throw openssl.missing }
+        guard let path = openssl.path else { throw openssl.notInstalledError }
         let run = try ToolRun.run([path] + words)
         guard run.hasSucceeded else {
             throw CommandError(
@@ -52,7 +52,7 @@ package final class ScratchDirectory {
     private static func parent(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
 
     /// Removes the scratch directories of processes that were killed.
-    static func sweep(_ paths: MeshPaths) {
+    static func removeAbandoned(_ paths: MeshPaths) {
         for name in FileBytes.names(in: parent(paths)) {
             let path = "\(parent(paths))/\(name)"
             if FileStatus(path)?.modified ?? 0 < WallTime.currentSeconds() - 3_600 {

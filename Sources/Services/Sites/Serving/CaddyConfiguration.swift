@@ -77,7 +77,7 @@ struct CaddyConfiguration {
 
     // MARK: Servers
 
-    private static var closing: JSON {
+    private static var connectionCloseRoute: JSON {
         let file = JSON.object(["root": .text("."), "try_files": .texts(["/" + closingFile])])
         let header = JSON.object(["set": .object(["Connection": .texts(["close"])])])
         return .route(.object(["file": file]), [.handler("headers", ["response": header])])
@@ -85,7 +85,7 @@ struct CaddyConfiguration {
 
     private func plainServer(at port: UInt16) -> JSON {
         let own = plan.routes.filter { $0.site.httpPort == port }
-        var routes = [CaddyConfiguration.closing]
+        var routes = [CaddyConfiguration.connectionCloseRoute]
         if let thumbprint {
             let pattern = JSON.object([
                 "name": .text("acme"), "pattern": .text("^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$"),
@@ -95,8 +95,8 @@ struct CaddyConfiguration {
                     .object(["host": .texts(plan.acmeNames), "path_regexp": pattern]),
                     [.response(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
         }
-        routes += CaddyConfiguration.ordered(plan.closures + own).map { route, names in
-            guard !route.isPlain else {
+        routes += CaddyConfiguration.sortedByPrecedence(plan.closures + own).map { route, names in
+            guard !route.isPlainHTTP else {
                 return CaddyRoute(route, keepsStreams: keepsStreams).json(for: names)
             }
             let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
@@ -106,12 +106,12 @@ struct CaddyConfiguration {
             return .route(
                 .object(["host": .texts(names)]), [JSON.response(308).adding(["headers": location])])
         }
-        return server(at: port, routes, own.filter(\.isPlain)).adding(["protocols": .texts(["h1"])])
+        return server(at: port, routes, own.filter(\.isPlainHTTP)).adding(["protocols": .texts(["h1"])])
     }
 
     private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
-        let own = plan.routes.filter { !$0.isPlain && $0.site.httpsPort == port }
-        let routes = CaddyConfiguration.ordered(plan.closures + own).map {
+        let own = plan.routes.filter { !$0.isPlainHTTP && $0.site.httpsPort == port }
+        let routes = CaddyConfiguration.sortedByPrecedence(plan.closures + own).map {
             CaddyRoute($0, keepsStreams: keepsStreams).json(for: $1)
         }
         func secure(first: [JSON], _ protocols: [String]) -> JSON {
@@ -130,7 +130,9 @@ struct CaddyConfiguration {
         let inner = datagramPort(for: port)
         let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
         // Create one server per address, because on reload Caddy 2.6 closes only the last of a server's addresses.
-        return [("https-\(port)", secure(first: [CaddyConfiguration.closing, offer], ["h1", "h2"]))]
+        return [
+            ("https-\(port)", secure(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"]))
+        ]
             + datagrams.map { ("quic-\(port)-\($0)", quic.adding(["listen": .texts(["\($0):\(inner)"])])) }
     }
 
@@ -152,7 +154,7 @@ struct CaddyConfiguration {
     }
 
     /// Sorts routes for first-match routing: exact names before wildcards, and longer paths before shorter ones. The sort is stable.
-    static func ordered(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
+    static func sortedByPrecedence(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
         let sorted = routes.sorted {
             ($0.site.path.count, $0.site.isExact ? 1 : 0) > ($1.site.path.count, $1.site.isExact ? 1 : 0)
         }

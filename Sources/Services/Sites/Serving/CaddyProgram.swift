@@ -28,7 +28,7 @@ struct CaddyProgram {
     }
 
     /// Runs `caddy validate` on the config for `plan`. Returns the error message, or nil if the config is valid.
-    func refusal(of plan: SitePlan, _ paths: MeshPaths) -> String? {
+    func validationError(of plan: SitePlan, _ paths: MeshPaths) -> String? {
         do {
             let scratch = try ScratchDirectory(paths)
             let configuration = CaddyConfiguration(
@@ -39,12 +39,12 @@ struct CaddyProgram {
             }
             let run = try ToolRun.run(["env"] + places + [path, "validate", "--config", file])
             withExtendedLifetime(scratch) {}
-            return run.hasSucceeded ? nil : CaddyProgram.cause(in: run.errorOutput)
+            return run.hasSucceeded ? nil : CaddyProgram.rootCause(in: run.errorOutput)
         } catch { return CommandError(error).what }
     }
 
     /// Extracts the root cause from a Caddy error message, which lists each enclosing module first and the cause last.
-    static func cause(in message: String) -> String {
+    static func rootCause(in message: String) -> String {
         let line: Substring = message.split(separator: "\n").last ?? "it exited without a message"
         return String(line.split(separator: ": ").suffix(3).joined(separator: ": ").suffix(300))
     }

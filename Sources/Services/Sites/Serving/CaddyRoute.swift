@@ -31,7 +31,8 @@ struct CaddyRoute {
             }
         }
         let steps: [JSON] =
-            [.route(nil, [CaddyRoute.anonymity])] + networks + password + login + stripping + calls
+            [.route(nil, [CaddyRoute.identityHeaderRemoval])] + addressFilterRoutes + basicAuthRoutes
+            + loginRoutes + prefixStrippingRoutes + proxyRoutes
         let handler: JSON =
             site.deniesAllClients
             ? .response(403, body: "This address is closed, since its guard can't be followed.\n")
@@ -51,7 +52,7 @@ struct CaddyRoute {
     }
 
     /// The routes that proxy to the program. gRPC uses HTTP/2 end to end, whereas gRPC-Web has another content type and uses HTTP/1.1.
-    private var calls: [JSON] {
+    private var proxyRoutes: [JSON] {
         let types = JSON.object([
             "Content-Type": .texts(["application/grpc", "application/grpc+*", "application/grpc;*"])
         ])
@@ -91,14 +92,14 @@ struct CaddyRoute {
         return keepsStreams ? proxy.adding(["stream_close_delay": .text("720h")]) : proxy
     }
 
-    private var stripping: [JSON] {
+    private var prefixStrippingRoutes: [JSON] {
         site.strips && !site.path.isEmpty
             ? [.route(nil, [.handler("rewrite", ["strip_path_prefix": .text(site.path)])])] : []
     }
 
     // MARK: Access
 
-    private var networks: [JSON] {
+    private var addressFilterRoutes: [JSON] {
         guard !site.from.isEmpty else { return [] }
         let inside = JSON.object(["remote_ip": .object(["ranges": .texts(site.from.map(\.description))])])
         return [
@@ -110,7 +111,7 @@ struct CaddyRoute {
 
     /// A handler that removes the identity headers that a client could forge, including spellings with `_`, which many servers
     /// read as `-`.
-    private static var anonymity: JSON {
+    private static var identityHeaderRemoval: JSON {
         let claims: [String] = ["User", "Email", "Groups", "Preferred-Username"].flatMap { claim in
             ["X-Forwarded-", "X-Forwarded_", "X_Forwarded-", "X_Forwarded_"].flatMap { prefix in
                 Set([claim, claim.replacing("-", with: "_")]).sorted().map { prefix + $0 }
@@ -119,12 +120,12 @@ struct CaddyRoute {
         return .handler("headers", ["request": .object(["delete": .texts(claims)])])
     }
 
-    private static func naming(_ user: String) -> JSON {
+    private static func userHeaderHandler(_ user: String) -> JSON {
         let header = JSON.object([JSON.Member(key: userHeader, value: .texts([user]))])
         return .handler("headers", ["request": .object(["set": header])])
     }
 
-    private var password: [JSON] {
+    private var basicAuthRoutes: [JSON] {
         guard !site.passwords.isEmpty else { return [] }
         let accounts = site.passwords.map { entry in
             let user = entry.prefix { $0 != ":" }
@@ -139,11 +140,11 @@ struct CaddyRoute {
         ])
         let check = JSON.handler("authentication", ["providers": .object(["http_basic": basic])])
         let removal = JSON.handler("headers", ["request": .object(["delete": .texts(["Authorization"])])])
-        return [.route(nil, [check, removal, CaddyRoute.naming("{http.auth.user.id}")])]
+        return [.route(nil, [check, removal, CaddyRoute.userHeaderHandler("{http.auth.user.id}")])]
     }
 
     /// The login routes: oauth2-proxy authorizes each request, and serves the paths below `/oauth2/` itself.
-    private var login: [JSON] {
+    private var loginRoutes: [JSON] {
         guard let call = route.login else { return [] }
         let addresses = site.allowed.joined(separator: ",").replacing("+", with: "%2B")
         let person = "{http.reverse_proxy.header.X-Auth-Request-Email}"
@@ -176,7 +177,7 @@ struct CaddyRoute {
                 "uri": .text("/oauth2/auth?" + (addresses.isEmpty ? "" : "allowed_emails=\(addresses)")),
             ]),
             "handle_response": .list([
-                outcome(2, [CaddyRoute.naming(person), record]), outcome(401, [start]),
+                outcome(2, [CaddyRoute.userHeaderHandler(person), record]), outcome(401, [start]),
             ]),
         ])
         return [

@@ -41,21 +41,22 @@ struct SiteServer {
     init(paths: MeshPaths) { self.paths = paths }
 
     private var directory: String { paths.sitesDirectory + "/server" }
-    private var file: String { directory + "/caddy.json" }
+    private var configFile: String { directory + "/caddy.json" }
 
     /// Returns `plan` without the sites that Caddy rejects.
-    mutating func admitted(_ plan: SitePlan) -> SitePlan {
+    mutating func removingRejectedSites(_ plan: SitePlan) -> SitePlan {
         let found = CaddyProgram(after: caddy)
         if found?.build != caddy?.build {
-            controller.forgetChecks()
+            controller.clearCheckCache()
             made = nil
         }
         caddy = found
         guard let found, plan.isWanted else { return plan }
-        return controller.admitted(plan) { [paths] in found.refusal(of: $0, paths) }
+        return controller.removingRejectedRoutes(plan) { [paths] in found.validationError(of: $0, paths) }
     }
 
-    mutating func keep(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws {
+    mutating func reconcile(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws
+    {
         let row = try runner.listInstances().first { $0.workload == .sites }
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let isUp: Bool = row?.state == .running || row?.state == .ending
@@ -63,14 +64,14 @@ struct SiteServer {
         let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?
             .decodedConfiguration
         let (ports, obstacles) = SiteController.ports(
-            of: plan, held: held, gateway: gateway?.publish ?? [], obstacle: obstacle)
+            of: plan, held: held, gateway: gateway?.publish ?? [], obstacle: bindError)
         blocked = Dictionary(
             uniqueKeysWithValues: obstacles.map { ($0.description, CommandError($1.what, fix: $1.fix)) })
         isStarting = false
-        problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.missing : nil
+        problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.notInstalledError : nil
         guard plan.isWanted, ports.contains(where: { $0.protocol == .tcp }) else {
             if standing != nil { _ = try runner.ask(.forget(.sites)) }
-            unlink(file)
+            unlink(configFile)
             loaded = nil
             startingSince = nil
             return
@@ -108,7 +109,7 @@ struct SiteServer {
 
     // MARK: Ports
 
-    private func obstacle(to port: ServicePort) -> ConfigurationError? {
+    private func bindError(to port: ServicePort) -> ConfigurationError? {
         let what = "cannot open port \(port)"
         let isTCP = port.protocol == .tcp
         let trial = Socket.bound(
@@ -134,7 +135,7 @@ struct SiteServer {
     // MARK: Caddy's workload spec
 
     /// The unprivileged account to run Caddy as, and the path of `setpriv`. Nil if Caddy runs as this process's user.
-    private static var account: (user: uid_t, group: gid_t, setpriv: String)? {
+    private static var unprivilegedAccount: (user: uid_t, group: gid_t, setpriv: String)? {
         guard geteuid() == 0, let setpriv = ProgramSearch.find("setpriv", directory: "/", searchPath: ""),
             let entry = (getpwnam("caddy") ?? getpwnam("nobody"))?.pointee
         else { return nil }
@@ -160,7 +161,7 @@ struct SiteServer {
         }
         // Drop privileges with `setpriv`, because with `user:` the launch itself would run as that user and couldn't reach the
         // directory.
-        if let (user, group, setpriv) = SiteServer.account {
+        if let (user, group, setpriv) = SiteServer.unprivilegedAccount {
             configuration.command.insert(
                 contentsOf: [
                     setpriv, "--reuid=\(user)", "--regid=\(group)", "--clear-groups", "--no-new-privs",
@@ -188,7 +189,7 @@ struct SiteServer {
         if let root = store[.authority], !plan.ownAuthorityNames.isEmpty {
             do {
                 guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
-                let own = try OwnAuthority.certificates(for: plan.ownAuthorityNames, by: root, paths)
+                let own = try PrivateSiteAuthority.certificates(for: plan.ownAuthorityNames, by: root, paths)
                 records = records + own
                 from = own.map(\.begin).max() ?? from
                 until = own.map(\.renewsAt).min() ?? until
@@ -211,10 +212,10 @@ struct SiteServer {
         // Write the file elsewhere and rename it, to avoid opening anything in a directory that Caddy owns.
         let fresh = paths.sitesDirectory + "/caddy.json"
         try KeyFiles.replace(fresh, Array(configuration.json().description.utf8))
-        if let account = SiteServer.account {
+        if let account = SiteServer.unprivilegedAccount {
             for path in [fresh, directory] { lchown(path, account.user, gid_t.max) }
         }
-        guard rename(fresh, file) == 0 else { throw DiskSpace.writeError(directory) }
+        guard rename(fresh, configFile) == 0 else { throw DiskSpace.writeError(directory) }
     }
 
     /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. A rejected config isn't written to the
@@ -254,7 +255,7 @@ struct SiteServer {
             }
             try write(configuration)
         }
-        let reason: String = CaddyProgram.cause(in: answer.json?["error"].text ?? answer.text)
+        let reason: String = CaddyProgram.rootCause(in: answer.json?["error"].text ?? answer.text)
         let refusal = CommandError(
             "Caddy rejected its config: \(reason)", fix: "correct the most recent site change")
         loaded = (process, ports, answer.isOK ? nil : refusal)

@@ -18,14 +18,14 @@ extension ManagedVolume {
     package static let editedFilesSuffix: String = "@edits"
 
     /// An unused path at which to preserve the files replaced by one delivery of edits.
-    var placeForEditedFiles: String {
-        var location: String = "\(directory)\(ManagedVolume.editedFilesSuffix)/\(ManagedVolume.stamp)"
+    var editedFilesArchivePath: String {
+        var location: String = "\(directory)\(ManagedVolume.editedFilesSuffix)/\(ManagedVolume.timestamp)"
         while FileStatus(location, followsLink: false) != nil { location += "+" }
         return location
     }
 
     /// The current time, formatted like `20261224-120300`.
-    static var stamp: String {
+    static var timestamp: String {
         let time = WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber)
         return "\(time.prefix(8))-\(time.dropFirst(8))"
     }
@@ -34,19 +34,19 @@ extension ManagedVolume {
     ///
     /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
     package func replace(by source: String, lineage: Lineage? = nil, _ paths: MeshPaths) throws {
-        let highest: UInt64 = VolumeExaminer.highestEpoch(of: title, paths)
+        let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
         let records = LineageRecords(paths: paths)
-        try records.withLock(title) {
+        try records.withLock(qualifiedName) {
             var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
             // Record now whether the directory has entries, so that the start check detects a change even if the service stays
             // stopped for long.
-            record.hadEntries = (try? MarkerAttribute.sighting(of: source))?.isEmpty == false
+            record.hadEntries = (try? MarkerAttribute.observedState(of: source))?.isEmpty == false
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: source) {
                 record.marked = marker.point
             }
             try setAside(paths)
             // Write the record before the move, because it tells other hosts that the replacement is unfinished.
-            try records.write(record, of: title)
+            try records.write(record, of: qualifiedName)
             try move(source, to: directory, paths)
         }
     }
@@ -55,32 +55,36 @@ extension ManagedVolume {
     /// repository is still detected.
     package func restore(by source: String, _ paths: MeshPaths) throws {
         let records = VolumeRecords(paths: paths)
-        let backups: VolumeRecord.BackupStatus = records.record(of: title)?.backups.forNextHome ?? .init()
+        let backups: VolumeRecord.BackupStatus =
+            records.record(of: qualifiedName)?.backups.forNextHome ?? .init()
         try replace(by: source, paths)
-        if backups.hasRepository { try records.update(title) { $0.backups = backups } }
+        if backups.hasRepository { try records.update(qualifiedName) { $0.backups = backups } }
     }
 
     /// Returns the volume from which this version was set aside.
-    package func original(_ paths: MeshPaths) -> ManagedVolume {
-        ManagedVolume(String(title.prefix { $0 != "@" }), in: paths)
+    package func originalVolume(_ paths: MeshPaths) -> ManagedVolume {
+        ManagedVolume(String(qualifiedName.prefix { $0 != "@" }), in: paths)
     }
 
     /// Makes this set-aside version the current volume, and sets the previous content aside.
     package func replaceOriginal(_ paths: MeshPaths) throws {
-        guard name.contains("@"), ManagedVolume.all(in: paths).contains(where: { $0.title == title }) else {
-            throw CommandError("there is no volume \"\(title)\"", fix: "see mesh volume list")
+        guard name.contains("@"),
+            ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == qualifiedName })
+        else {
+            throw CommandError("there is no volume \"\(qualifiedName)\"", fix: "see mesh volume list")
         }
         if let linkTarget {
             throw CommandError(
-                "cannot restore \(title) directly: it is a link to the directory \(linkTarget)",
+                "cannot restore \(qualifiedName) directly: it is a link to the directory \(linkTarget)",
                 fix: "archive it with tar, and restore the archive"
             )
         }
-        let volume: ManagedVolume = original(paths)
-        guard VolumeWriters(of: [volume.title], in: paths).launches.isEmpty else {
-            throw CommandError("\(volume.title) is in use by a program", fix: "stop the program first")
+        let volume: ManagedVolume = originalVolume(paths)
+        guard VolumeWriters(of: [volume.qualifiedName], in: paths).launches.isEmpty else {
+            throw CommandError(
+                "\(volume.qualifiedName) is in use by a program", fix: "stop the program first")
         }
-        try volume.refuseMounted()
+        try volume.requireNoMounts()
         try volume.restore(by: directory, paths)
     }
 
@@ -92,15 +96,16 @@ extension ManagedVolume {
     }
 
     /// Sets the directory aside but retains its records, so that its services wait if no replacement content arrives.
-    func vacate(_ paths: MeshPaths) throws {
+    func setAsideKeepingRecords(_ paths: MeshPaths) throws {
         let records = LineageRecords(paths: paths)
-        try records.withLock(title) {
-            guard var record = records.record(of: title), FileStatus(directory, followsLink: false) != nil
+        try records.withLock(qualifiedName) {
+            guard var record = records.record(of: qualifiedName),
+                FileStatus(directory, followsLink: false) != nil
             else { return }
             // Clear the recorded location, because the user's directory would otherwise be linked again.
             (record.location, record.isMade) = ("", true)
-            try records.write(record, of: title)
-            let location: String = placeAside(paths)
+            try records.write(record, of: qualifiedName)
+            let location: String = setAsidePath(paths)
             guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
         }
     }
@@ -111,7 +116,7 @@ extension ManagedVolume {
         let run = try UserNamespaceRun.run(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot create \(title): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot create \(qualifiedName): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check free disk space")
         }
         for changed in [home, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
@@ -120,8 +125,8 @@ extension ManagedVolume {
     /// Returns an unused path for a set-aside version, such as `data@a-20261224-120300`.
     ///
     /// - Parameter host: the host that wrote the content, or nil for this host.
-    func placeAside(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
-        var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.stamp)"
+    func setAsidePath(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
+        var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.timestamp)"
         while FileStatus(location + suffix, followsLink: false) != nil { location += "+" }
         return location + suffix
     }
@@ -129,9 +134,9 @@ extension ManagedVolume {
     /// Renames the volume to a set-aside name and deletes its record. If the volume links to a user's directory, only the link is
     /// renamed.
     func setAside(_ paths: MeshPaths) throws {
-        if FileStatus(directory, followsLink: false) != nil, case let location = placeAside(paths) {
+        if FileStatus(directory, followsLink: false) != nil, case let location = setAsidePath(paths) {
             guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
         }
-        VolumeRecords(paths: paths).removeRecords(title)
+        VolumeRecords(paths: paths).removeRecords(qualifiedName)
     }
 }

@@ -31,21 +31,23 @@ package struct VolumeRemoval {
             try ManagedVolume.named($0, in: directories.paths)
         }
         for volume in volumes {
-            try volume.refuseRunning(directories)
-            try volume.refuseMounted()
+            try volume.requireNotRunning(directories)
+            try volume.requireNoMounts()
             // A user's directory may be in use, because only the link to it is removed.
-            guard volume.isUsersDirectory || VolumeWriters(of: [volume.title], in: paths).launches.isEmpty
+            guard
+                volume.isBindMountLink
+                    || VolumeWriters(of: [volume.qualifiedName], in: paths).launches.isEmpty
             else {
                 throw CommandError(
-                    "\(volume.title) is in use by a program that isn't managed, such as one of mesh run",
+                    "\(volume.qualifiedName) is in use by a program that isn't managed, such as one of mesh run",
                     fix: "find the program with mesh status, and stop it first")
             }
         }
-        removedVolumes = volumes.map(\.title)
+        removedVolumes = volumes.map(\.qualifiedName)
         if let own = ImageHost.ownName(paths) { removedCopies[own] = copied }
         for name in copied {
             for record in records.copies(of: [name]) {
-                try HeldCopy(of: record.volumes, paths).remove(record)
+                try StoredVolumeCopy(of: record.volumes, paths).remove(record)
             }
             outcomes.append(
                 (
@@ -54,10 +56,10 @@ package struct VolumeRemoval {
                 ))
         }
         for volume in volumes {
-            let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
-            try VolumeRemoval.removeTrees([volume.directory], of: volume.title)
-            records.removeRecords(volume.title)
-            let left: String = try removeCopies(of: volume.title)
+            let target: String? = volume.isBindMountLink ? volume.linkTarget : nil
+            try VolumeRemoval.removeTrees([volume.directory], of: volume.qualifiedName)
+            records.removeRecords(volume.qualifiedName)
+            let left: String = try removeCopies(of: volume.qualifiedName)
             warning += left
             outcomes.append(
                 (

@@ -56,9 +56,9 @@ enum ArchiveRestore {
             throw CommandError(
                 "cannot restore \(file): the archive is truncated", fix: "copy or create it again")
         }
-        try VolumeRecovery.refuseRunning(volume.title, paths)
-        try volume.refuseMounted()
-        if volume.linkTarget != nil, !volume.isUsersDirectory {
+        try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths)
+        try volume.requireNoMounts()
+        if volume.linkTarget != nil, !volume.isBindMountLink {
             throw CommandError(
                 "\(volume.directory) is a symbolic link, and mesh does not overwrite its target",
                 fix: "remove the link first, or unpack \(file) there")
@@ -80,7 +80,7 @@ enum ArchiveRestore {
             eachSecond: RestoreProgress(into: home).report)
         guard run.hasSucceeded else {
             if UserNamespaceRun.lacksDiskSpace(for: [file], at: home) {
-                throw WriteFailure.diskFull(volume.title)
+                throw WriteFailure.diskFull(volume.qualifiedName)
             }
             throw CommandError(
                 "cannot restore \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",

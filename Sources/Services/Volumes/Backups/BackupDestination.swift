@@ -27,21 +27,21 @@ struct BackupDestination {
 
     /// The records of this host's volumes that were backed up to the destination. For a `host:` destination, only those of the
     /// same namespace, because each namespace has its own repository there.
-    private var records: [VolumeRecord] {
+    private var backedUpVolumeRecords: [VolumeRecord] {
         VolumeRecords(paths: paths).all.filter { record in
-            !record.isCopy && record.backups.counting(for: settings).hasRepository
+            !record.isCopy && record.backups.matching(for: settings).hasRepository
                 && (settings.host == nil || record.volumes.allSatisfy { $0.hasPrefix(group.namespace + "/") })
         }
     }
 
     /// Whether the destination is known to have had a repository. If so, a missing repository is treated as lost and isn't recreated.
-    var hadRepository: Bool { !records.isEmpty }
+    var hadRepository: Bool { !backedUpVolumeRecords.isEmpty }
 
     /// Whether the repository's id has been recorded, which happens only after it was opened and, if necessary, repaired.
-    var wasOpened: Bool { records.contains(where: \.backups.hasRepositoryID) }
+    var wasOpened: Bool { backedUpVolumeRecords.contains(where: \.backups.hasRepositoryID) }
 
     /// The seconds for which this host waits for the home hosts of other services to create the repository first.
-    var turnSeconds: Int {
+    var creationDelaySeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }
 
@@ -52,49 +52,51 @@ struct BackupDestination {
         for user in users where user.namespace == group.namespace {
             for other in user.backups where other.repository == settings.repository {
                 let key =
-                    BackupKey.held(other, of: user.volumes[0], paths)
-                    ?? (try? BackupKey.needed(for: user, paths))
+                    BackupKey.storedKey(other, of: user.volumes[0], paths)
+                    ?? (try? BackupKey.loadOrFetch(for: user, paths))
                 if let key, key.id != settings.usedKeyID { keys[key.id] = key }
             }
         }
         return Array(keys.values)
     }
 
-    func refuse(other id: String) throws(CommandError) {
-        let known = records.filter { $0.volumes.contains(where: group.volumes.contains) }.map(\.backups)
+    func rejectRepository(other id: String) throws(CommandError) {
+        let known = backedUpVolumeRecords.filter { $0.volumes.contains(where: group.volumes.contains) }.map(
+            \.backups)
         guard known.contains(where: { $0.hasRepositoryID && $0.repository != id }) else { return }
         throw CommandError(
-            "the repository at the destination is not the one that holds the earlier backups", fix: wayOut)
+            "the repository at the destination is not the one that holds the earlier backups",
+            fix: recoveryAdvice)
     }
 
     /// Returns the error for a repository that once existed but can't be opened.
     ///
     /// - Parameter reason: why a remote repository can't be opened, or nil if the repository is missing.
-    func loss(_ reason: String?) -> CommandError {
+    func lostRepositoryError(_ reason: String?) -> CommandError {
         guard let reason else {
             let host = settings.host == nil ? ImageHost.ownName(paths).map { " on \($0)" } : nil
             return CommandError(
-                "the repository at \(settings.repository) is missing\(host ?? "")", fix: wayOut)
+                "the repository at \(settings.repository) is missing\(host ?? "")", fix: recoveryAdvice)
         }
         return CommandError(
             "cannot open the repository: \(reason)",
             fix:
                 "check the destination; if keys/ has several files, "
                 + "keep the one with which restic --key-hint ID cat config"
-                + " works; or start over: \(newRepository)")
+                + " works; or start over: \(newRepositoryCommand)")
     }
 
-    private var newRepository: String {
+    private var newRepositoryCommand: String {
         "mesh volume backup --new-repository \(group.dataVolumes.first ?? group.volumes[0])"
     }
 
-    private var wayOut: String {
-        "mount or restore the original repository, change to:, or start over: \(newRepository)"
+    private var recoveryAdvice: String {
+        "mount or restore the original repository, change to:, or start over: \(newRepositoryCommand)"
     }
 
     /// Clears the backup records of this host's volumes for this destination, so that it is treated as new.
-    func forget() throws {
-        for volume in records.flatMap(\.volumes) {
+    func clearBackupRecords() throws {
+        for volume in backedUpVolumeRecords.flatMap(\.volumes) {
             try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.BackupStatus() }
         }
     }

@@ -35,7 +35,8 @@ package struct BackupKey {
     }
 
     /// Returns the key for `settings`, or nil if this host doesn't have it.
-    package static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey?
+    package static func storedKey(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths)
+        -> BackupKey?
     {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
         return read("\(directory(volume, paths))/\(settings.keyID)").flatMap {
@@ -44,7 +45,7 @@ package struct BackupKey {
     }
 
     /// Saves the key under its id, and as each volume's last key, which a later `mesh apply` reuses.
-    package func keep(for volumes: [String], _ paths: MeshPaths) throws {
+    package func save(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
         let directory = BackupKey.directory(first, paths)
         try PrivateDirectory.make(directory, in: paths)
@@ -57,7 +58,7 @@ package struct BackupKey {
     }
 
     /// Returns the key that this host last saved for the first of `volumes` that has a saved key.
-    package static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
+    package static func lastSavedKey(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
         volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
             .first
     }
@@ -69,15 +70,15 @@ package struct BackupKey {
         guard let settings = group.backups.first, !settings.keyID.isEmpty else {
             return false
         }
-        return held(settings, of: group.volumes[0], paths) == nil
+        return storedKey(settings, of: group.volumes[0], paths) == nil
             && HostPeer.local(paths)?.mayRun(group.workloads) == true
     }
 
     /// Returns the group's backup key from local storage, or else fetches it from another host and saves it.
     @discardableResult
-    package static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
+    package static func loadOrFetch(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backups.first ?? BackupSettings()
-        if let key = held(settings, of: group.volumes[0], paths) { return key }
+        if let key = storedKey(settings, of: group.volumes[0], paths) { return key }
         let others = try DomainHosts.connectIfSynced(paths)?.allHosts().filter(\.isAlive).map(\.hostStatus)
             .filter {
                 $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
@@ -89,7 +90,7 @@ package struct BackupKey {
                 case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
                 key.id == settings.keyID
             else { continue }
-            try key.keep(for: group.volumes, paths)
+            try key.save(for: group.volumes, paths)
             return key
         }
         throw CommandError(
@@ -104,7 +105,7 @@ package struct BackupKey {
         -> HostMessage
     {
         guard peer.mayRun(group.workloads), let settings = group.backups.first,
-            let key = held(settings, of: group.volumes[0], paths)
+            let key = storedKey(settings, of: group.volumes[0], paths)
         else {
             throw CommandError(
                 "no backup key of \(group.title) is available to \(peer.host)",

@@ -26,33 +26,36 @@ package enum BackupRestore {
         _ directories: MeshDirectories, stopProject: () throws -> Void
     ) throws -> (volumes: [ManagedVolume], age: Int) {
         let paths = directories.paths
-        let typed: BackupKey? = typedKey
-        let restic: Restic = try open(for: volume.title, at: repository, paths)
-        if !stopsAll { try VolumeRecovery.refuseRunning(volume.title, paths) }
+        let typed: BackupKey? = keyFromEnvironment
+        let restic: Restic = try openRepository(for: volume.qualifiedName, at: repository, paths)
+        if !stopsAll { try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths) }
         let backups: BackupRules = try restic.backups()
-        guard let backup = backups.backup(of: volume.title, choice) else {
-            throw choice.failure(of: volume.title)
+        guard let backup = backups.backup(of: volume.qualifiedName, choice) else {
+            throw choice.notFoundError(of: volume.qualifiedName)
         }
-        if choice == .newest, let last = backups.last(of: volume.title), last != backup {
+        if choice == .newest, let last = backups.last(of: volume.qualifiedName), last != backup {
             Notices.send(
                 Table.sanitized(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
                         + "restore it with --at \(last.id.prefix(8))"
                 ) + "\n")
         }
-        if !stopsAll { try VolumeRecovery.refuseOtherHome(volume.title, restoring: backup.volumes, paths) }
+        if !stopsAll {
+            try VolumeRecovery.requireUsableOnThisHost(volume.qualifiedName, restoring: backup.volumes, paths)
+        }
         let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths)
-        let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.title) }
+        let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.qualifiedName) }
         let foreign: [String] = group.map { self.volumes(apartFrom: $0, among: groups) } ?? []
         let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
             ManagedVolume($0, in: paths)
         }
         .filter { $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil }
         let others: [String] =
-            group?.parts.filter { stopsAll || !$0.volumes.contains(volume.title) }.flatMap(\.volumes) ?? []
+            group?.parts.filter { stopsAll || !$0.volumes.contains(volume.qualifiedName) }.flatMap(\.volumes)
+            ?? []
         for volume in volumes {
-            if !others.contains(volume.title) { try volume.refuseRunning(directories) }
-            try volume.refuseMounted()
+            if !others.contains(volume.qualifiedName) { try volume.requireNotRunning(directories) }
+            try volume.requireNoMounts()
         }
         if !stopsAll,
             let lacking = group?.dataVolumes.first(where: {
@@ -66,7 +69,7 @@ package enum BackupRestore {
             Table.sanitized(
                 "mesh: restoring the backup \(backup.id.prefix(8)) of \(WallTime.rfc3339(seconds: backup.seconds))"
             ) + "\n")
-        let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
+        let store = try SnapshotStore(.backup, of: volumes.map(\.qualifiedName), in: paths)
         defer { store.remove() }
         let tree = try restic.restore(backup, into: store)
         guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
@@ -77,13 +80,13 @@ package enum BackupRestore {
         }
         try DiskSpace.syncFileSystem(store.directory)
         if let typed {
-            try typed.keep(for: volumes.map(\.title), paths)
-            try continueWith(typed, at: repository, of: volume, paths)
+            try typed.save(for: volumes.map(\.qualifiedName), paths)
+            try switchOrdersToKey(typed, at: repository, of: volume, paths)
         }
-        if volumes.contains(where: { others.contains($0.title) }) { try stopProject() }
-        for volume in volumes { try volume.refuseRunning(directories) }
+        if volumes.contains(where: { others.contains($0.qualifiedName) }) { try stopProject() }
+        for volume in volumes { try volume.requireNotRunning(directories) }
         // Set all volumes aside first, so that after a crash midway the services can't start on a mix of old and restored data.
-        for volume in volumes where volumes.count > 1 { try volume.vacate(paths) }
+        for volume in volumes where volumes.count > 1 { try volume.setAsideKeepingRecords(paths) }
         for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
@@ -100,12 +103,12 @@ package enum BackupRestore {
 
     /// Switches the project's deployment orders to `key`. An apply before the restore may have generated a new key that can't
     /// open the repository.
-    private static func continueWith(
+    private static func switchOrdersToKey(
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
         guard let runner = try RunnerClient(paths),
             let own = try VolumeGroup.localAndDomainGroups(paths).first(where: {
-                $0.volumes.contains(volume.title)
+                $0.volumes.contains(volume.qualifiedName)
             })?
             .backups
             .first, own.password.isEmpty, own.keyID != key.id,
@@ -133,14 +136,14 @@ package enum BackupRestore {
     /// Starts the service on this host if its home host is down and no longer listed in the domain.
     ///
     /// - Returns: a line that reports the start or suggests the next step, or an empty string if no service is waiting.
-    package static func resume(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
+    package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths),
-            let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
+            let group = try? hosts.group(withVolume: volume.qualifiedName), !group.home.isEmpty,
             try !HostDuty.isAlive(group.home, hosts)
         else { return "" }
         let all = try hosts.allHosts().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
-            all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
+            all.contains(where: { $0.host == own.host && $0.duty == .open && group.meetsConditions($0) }),
             hosts.mayOperate(group)
         else {
             return
@@ -152,14 +155,16 @@ package enum BackupRestore {
     }
 
     /// The key in `RESTIC_PASSWORD`, which overrides the service's backup key.
-    private static var typedKey: BackupKey? {
+    private static var keyFromEnvironment: BackupKey? {
         getenv("RESTIC_PASSWORD").flatMap { $0[0] == 0 ? nil : BackupKey(text: String(cString: $0)) }
     }
 
     /// Opens the backup repository of `subject` for reading.
     ///
     /// - Parameter subject: a volume, or a namespace whose services aren't known.
-    static func open(for subject: String, at repository: String?, _ paths: MeshPaths) throws -> Restic {
+    static func openRepository(for subject: String, at repository: String?, _ paths: MeshPaths) throws
+        -> Restic
+    {
         let group = try VolumeGroup.localAndDomainGroups(paths).first {
             $0.volumes.contains(subject) && !$0.backups.isEmpty
         }
@@ -176,7 +181,8 @@ package enum BackupRestore {
                     + "\(subject) PLACE"
             )
         }
-        guard let key = try typedKey ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
+        guard let key = try keyFromEnvironment ?? group.map({ try BackupKey.loadOrFetch(for: $0, paths) })
+        else {
             throw CommandError(
                 "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }

@@ -24,12 +24,13 @@ package struct ProjectBackups {
             !$0.backups.isEmpty && $0.volumes.contains(where: isMeant)
         }
         for group in groups {
-            let rules: BackupRules = try BackupRestore.open(for: group.volumes[0], at: place, paths).backups()
+            let rules: BackupRules = try BackupRestore.openRepository(for: group.volumes[0], at: place, paths)
+                .backups()
             sources.append((rules, group.dataVolumes.filter(isMeant)))
         }
         volumesInUse = sources.flatMap(\.volumes)
         guard groups.isEmpty else { return }
-        let rules: BackupRules = try BackupRestore.open(for: subject, at: place, paths).backups()
+        let rules: BackupRules = try BackupRestore.openRepository(for: subject, at: place, paths).backups()
         sources = [(rules, Set(rules.backups.flatMap(\.volumes)).filter(isMeant).sorted())]
     }
 
@@ -46,7 +47,9 @@ package struct ProjectBackups {
     /// Returns the backups that a restore would use, each with one of its volumes.
     ///
     /// A backup id selects the backup of one volume group. The project's other groups then use their backups from the same round.
-    package func chosen(by choice: BackupRules.Choice) -> [(volume: String, backup: BackupRules.Backup)] {
+    package func selectedBackups(by choice: BackupRules.Choice) -> [(
+        volume: String, backup: BackupRules.Backup
+    )] {
         let found: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
             $0.rules.backups(of: $0.volumes, choice)
         }
@@ -61,7 +64,7 @@ package struct ProjectBackups {
 
 extension BackupRules.Choice {
     /// The error if no backup matches.
-    func failure(of subject: String) -> CommandError {
+    func notFoundError(of subject: String) -> CommandError {
         let fix: String = "see mesh volume backups \(subject)"
         return switch self {
         case .newest:

@@ -48,7 +48,7 @@ struct RepositoryDirectory: RepositoryFiles {
     }
 
     /// Runs `body` under a lock file in the repository, which serializes the hosts that mount this directory.
-    func locked<Value>(_ body: () throws -> Value) throws -> Value {
+    func withLock<Value>(_ body: () throws -> Value) throws -> Value {
         let lock = try SnapshotFile(path + "/.lock", O_RDWR | O_CREAT)
         flock(lock.descriptor, LOCK_EX)
         defer { withExtendedLifetime(lock) { _ = unlink(path + "/.lock") } }
@@ -56,8 +56,8 @@ struct RepositoryDirectory: RepositoryFiles {
     }
 }
 
-/// Accesses a `HeldRepository` on another host through restic's REST protocol.
-final class HeldRepositoryFiles: RepositoryFiles {
+/// Accesses a `HostedRepository` on another host through restic's REST protocol.
+final class RemoteRepositoryFiles: RepositoryFiles {
     private let host: String
     private let request: HostMessage
     private let paths: MeshPaths
@@ -69,17 +69,18 @@ final class HeldRepositoryFiles: RepositoryFiles {
         self.paths = paths
     }
 
-    func read(_ name: String) throws -> [UInt8]? { try ask(.get, name) }
+    func read(_ name: String) throws -> [UInt8]? { try sendRequest(.get, name) }
 
     func keyNames() throws -> [String] {
-        let names = JSON(parsing: try ask(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
+        let names =
+            JSON(parsing: try sendRequest(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
         return names.filter { ImageName.isDigest("sha256:" + $0) }
     }
 
-    func setAside(key name: String) throws { _ = try ask(.delete, "keys/" + name) }
+    func setAside(key name: String) throws { _ = try sendRequest(.delete, "keys/" + name) }
 
     /// Sends a request for the file `name`. Returns the response body, or nil for any status other than 200.
-    private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
+    private func sendRequest(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
         let response = try CommandError.withHostPrefix(host) {
             let open = try link ?? RepositoryRelay.open(request, at: host, paths)
             link = open

@@ -1,4 +1,4 @@
-// The client side of `to: host:NAME`: a loopback port that relays restic's requests to that host's `HeldRepository`.
+// The client side of `to: host:NAME`: a loopback port that relays restic's requests to that host's `HostedRepository`.
 //
 // A random token in the URL path keeps other local users out. The relay runs as a child process, and exits at the first failure,
 // because restic would retry for minutes without reporting the reason.

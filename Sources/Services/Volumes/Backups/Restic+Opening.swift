@@ -5,7 +5,7 @@
 //   `restic init` takes no lock. Two concurrent runs leave two key files with different master keys, but one config.
 //   restic uses the first key file that its password opens, so directory order then decides whether anything is readable.
 //   Releases up to 0.2.0 created such repositories. The repair moves the files written with the mismatched key
-//   (`ForeignFiles`), and then moves that key file to `keys-aside`.
+//   (`MismatchedKeyFiles`), and then moves that key file to `keys-aside`.
 
 import Glibc
 import HostSupport
@@ -21,35 +21,37 @@ extension Restic {
     ///
     /// - Returns: the repository's id.
     func open(at destination: BackupDestination) throws -> String {
-        let id = try inTurn { scratch in
+        let id = try withDestinationLock { scratch in
             var failure: (any Error)?
             if try files?.read("config") != nil {
-                try refuseUnwritable()
-                return try enter(destination, scratch)
+                try requireWritableDirectory()
+                return try openExisting(destination, scratch)
             } else if files == nil {
-                do { return try enter(destination, scratch) } catch { failure = error }
+                do { return try openExisting(destination, scratch) } catch { failure = error }
             }
             guard !destination.hadRepository else {
-                throw destination.loss(failure.map { CommandError($0).what })
+                throw destination.lostRepositoryError(failure.map { CommandError($0).what })
             }
-            try refuseUnwritable()
-            do { try make(afterSeconds: destination.turnSeconds) } catch {
+            try requireWritableDirectory()
+            do { try createRepository(afterSeconds: destination.creationDelaySeconds) } catch {
                 // Try to open the repository anyway, because another host may have created it first.
-                guard let id = try? enter(destination, scratch) else { throw failure ?? error }
+                guard let id = try? openExisting(destination, scratch) else { throw failure ?? error }
                 return id
             }
-            return try enter(destination, scratch)
+            return try openExisting(destination, scratch)
         }
-        try destination.refuse(other: id)
+        try destination.rejectRepository(other: id)
         return id
     }
 
     /// Selects the key file that matches the config without repairing the repository, because a restore must not modify it.
     func chooseKeyFile() throws {
-        try inTurn { scratch in command.keyHint = try keyFiles(for: command.key, scratch)?.fitting }
+        try withDestinationLock { scratch in
+            command.keyHint = try keyFiles(for: command.key, scratch)?.fitting
+        }
     }
 
-    private func refuseUnwritable() throws {
+    private func requireWritableDirectory() throws {
         guard let directory else { return }
         var existing = directory
         while FileStatus(existing) == nil, existing.count > 1 {
@@ -63,23 +65,23 @@ extension Restic {
 
     /// Runs `restic init`. Hosts that share a mounted directory coordinate through a lock file. For other destinations, each host
     /// first waits `wait` seconds for its turn.
-    private func make(afterSeconds wait: Int) throws {
+    private func createRepository(afterSeconds wait: Int) throws {
         guard let directory else {
             let deadline = MonotonicTime.millisecondsExcludingSuspend() + wait * 1_000
             while MonotonicTime.millisecondsExcludingSuspend() < deadline {
                 sleep(2)
-                if (try? identity(by: command)) != nil { return }
+                if (try? repositoryID(by: command)) != nil { return }
             }
             try command.run(["init"])
             return
         }
         _ = try? Directory.make(directory, parentMode: 0o777)
-        try RepositoryDirectory(path: directory).locked {
+        try RepositoryDirectory(path: directory).withLock {
             if FileStatus(directory + "/config") == nil { try command.run(["init"]) }
         }
     }
 
-    private func identity(by command: ResticCommand) throws -> String {
+    private func repositoryID(by command: ResticCommand) throws -> String {
         guard let id = JSON(parsing: try command.run(["cat", "config", "--no-lock"]))?["id"].text else {
             throw CommandError("restic did not report the repository id", fix: "install restic 0.14 or later")
         }
@@ -87,10 +89,10 @@ extension Restic {
     }
 
     /// Opens an existing repository, repairing it and adding this service's key if necessary. Returns the repository's id.
-    private func enter(_ destination: BackupDestination, _ scratch: SnapshotStore) throws -> String {
+    private func openExisting(_ destination: BackupDestination, _ scratch: SnapshotStore) throws -> String {
         func repairedIdentity() throws -> String {
             command.keyHint = try repair(at: destination, scratch)
-            return try identity(by: command)
+            return try repositoryID(by: command)
         }
         do { return try repairedIdentity() } catch {
             guard
@@ -126,7 +128,7 @@ extension Restic {
                     try files.read("keys/" + name) ?? [], to: "\(scratch.directory)/keys/\(name)")
             }
             let trial = ResticCommand(repository: scratch.directory, key: key, keyHint: chosen[0])
-            return (try? identity(by: trial)) != nil
+            return (try? repositoryID(by: trial)) != nil
         }
         guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
         // A key file is mismatched if it hides the matching file, because restic skips key files of other passwords. Try twice to
@@ -145,8 +147,10 @@ extension Restic {
         // Also check on the first open, because the second master key may have another password. Only a directory needs this,
         // because a backup host never replaces a config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
-            let count = try ForeignFiles(directory: RepositoryDirectory(path: directory), command: command)
-                .setAside()
+            let count = try MismatchedKeyFiles(
+                directory: RepositoryDirectory(path: directory), command: command
+            )
+            .setAside()
             if count > 0 {
                 AgentLog.write("\(directory): set aside \(count) files encrypted with another master key")
             }
@@ -155,7 +159,7 @@ extension Restic {
         for name in unfit { try files.setAside(key: name) }
         AgentLog.write(
             "\(settings.repository): moved \(unfit.count) mismatched key files to keys-aside")
-        try runBesideOthers(["check"])
+        try runRetryingOnLock(["check"])
         return fitting
     }
 
@@ -176,7 +180,7 @@ extension Restic {
         else { return false }
         let file = try InheritedFile(Array(own.key.text.utf8))
         defer { withExtendedLifetime(file) {} }
-        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", file.path])
+        try runRetryingOnLock(["key", "add", "--user", user, "--new-password-file", file.path])
         return true
     }
 }

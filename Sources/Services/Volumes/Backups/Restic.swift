@@ -36,7 +36,7 @@ final class Restic {
         self.paths = paths
         command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
         if let host = settings.host {
-            command.repository = HeldRepository.directory(of: volume, keyID: key.id, paths)
+            command.repository = HostedRepository.directory(of: volume, keyID: key.id, paths)
             // Use the local directory if the backup host is unknown, because a host that has left its domain still has the
             // backups that it stored.
             func isKnown() throws -> Bool {
@@ -47,7 +47,7 @@ final class Restic {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
                 command.relay = relay
                 command.repository = relay.repository
-                files = HeldRepositoryFiles(on: host, volume: volume, keyID: key.id, paths)
+                files = RemoteRepositoryFiles(on: host, volume: volume, keyID: key.id, paths)
             }
         }
         if let directory { files = RepositoryDirectory(path: directory) }
@@ -57,7 +57,7 @@ final class Restic {
     var directory: String? { command.repository.hasPrefix("/") ? command.repository : nil }
 
     /// Runs `body` once no other process on this host uses the destination. `body` receives a store for temporary files.
-    func inTurn<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
+    func withDestinationLock<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
         let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
         defer { turn.remove() }
         return try body(turn)
@@ -72,9 +72,9 @@ final class Restic {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
         let tags: [String] = try backups().tags(of: volumes, lineages)
         let words = ["backup", "--host", "mesh", "--tag", tags.joined(separator: ","), "--"] + names
-        try inTurn { _ in
-            do { try runBesideOthers(words, in: tree) } catch {
-                guard let directory, isFull else { throw error }
+        try withDestinationLock { _ in
+            do { try runRetryingOnLock(words, in: tree) } catch {
+                guard let directory, isDiskFull else { throw error }
                 // Prune the partial backup, so that it doesn't keep the disk full.
                 _ = try? command.run(["prune"])
                 throw CommandError(
@@ -84,28 +84,30 @@ final class Restic {
         }
     }
 
-    private var isFull: Bool {
+    private var isDiskFull: Bool {
         directory.map { (try? DiskSpace.requireSpace(Restic.packBytes, at: $0)) == nil } ?? false
     }
 
     /// Deletes the backups beyond the retention `count`. This needs an exclusive lock, so a few may remain until the next run if
     /// another host is using the repository.
-    func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
+    func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
         // Delete nothing if a volume has been put on hold meanwhile, because it then has no lineage (version history) to compare.
         guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
-        let expired: [String] = try backups().expired(of: volumes, lineages, keeping: Int(clamping: count))
-            .map(\.id)
+        let expired: [String] = try backups().expiredBackups(
+            of: volumes, lineages, keeping: Int(clamping: count)
+        )
+        .map(\.id)
         guard !expired.isEmpty else { return }
         let words: [String] = ["forget", "--prune", "--"] + expired.prefix(1_000)
-        try inTurn { _ in
-            if try run(words, waitingSeconds: 15) == nil, expired.count > 3 { try runBesideOthers(words) }
+        try withDestinationLock { _ in
+            if try run(words, waitingSeconds: 15) == nil, expired.count > 3 { try runRetryingOnLock(words) }
         }
     }
 
     func backups() throws -> BackupRules {
-        let output: [UInt8] = try inTurn { _ in
-            try runBesideOthers(["snapshots", "--json", "--no-lock", "--host", "mesh"])
+        let output: [UInt8] = try withDestinationLock { _ in
+            try runRetryingOnLock(["snapshots", "--json", "--no-lock", "--host", "mesh"])
         }
         return BackupRules(
             (JSON(parsing: output)?.list ?? []).compactMap { backup in
@@ -121,18 +123,18 @@ final class Restic {
     /// the store.
     func restore(_ backup: BackupRules.Backup, into store: SnapshotStore) throws -> String {
         store.remove()
-        try store.make()
+        try store.createDirectories()
         let tree = store.directory + "/tree"
-        try inTurn { _ in
-            let facts = try runBesideOthers(["stats", "--json", "--no-lock", "--", backup.id])
+        try withDestinationLock { _ in
+            let facts = try runRetryingOnLock(["stats", "--json", "--no-lock", "--", backup.id])
             let bytes = Int(JSON(parsing: facts)?["total_size"].integer ?? 0)
             try DiskSpace.requireSpace(bytes, at: store.directory)
             command.progress = RestoreProgress(into: store.directory, expecting: bytes)
             defer { command.progress = nil }
             // Probe for `--sparse`, which restic supports from version 0.15 and rejects before.
             let options: [String] =
-                try command.attempt(["restore", "--sparse", "--help"]).hasSucceeded ? ["--sparse"] : []
-            try runBesideOthers(
+                try command.runUnchecked(["restore", "--sparse", "--help"]).hasSucceeded ? ["--sparse"] : []
+            try runRetryingOnLock(
                 ["restore", "--no-lock", "--verify"] + options + ["--target", tree, "--", backup.id],
                 writingTo: store.directory)
         }
@@ -142,7 +144,8 @@ final class Restic {
     // MARK: Lock contention with other hosts
 
     @discardableResult
-    func runBesideOthers(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
+    func runRetryingOnLock(_ words: [String], in directory: String = "/", writingTo only: String? = nil)
+        throws
         -> [UInt8]
     {
         if let output = try run(words, in: directory, writingTo: only, waitingSeconds: 600) { return output }
@@ -165,10 +168,11 @@ final class Restic {
         while true {
             // Remove the locks of killed processes.
             if takesLock { _ = try? command.run(["unlock"]) }
-            let run = try command.attempt(words, in: directory, writingTo: only)
+            let run = try command.runUnchecked(words, in: directory, writingTo: only)
             if run.hasSucceeded { return run.output }
             let failure = command.failure(of: run, words[0])
-            guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isFull else {
+            guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isDiskFull
+            else {
                 throw failure
             }
             if takesLock, (try? command.run(["list", "locks", "--no-lock"]))?.isEmpty == false {

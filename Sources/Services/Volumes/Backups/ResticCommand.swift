@@ -21,7 +21,7 @@ struct ResticCommand {
 
     @discardableResult
     func run(_ words: [String]) throws -> [UInt8] {
-        let run = try attempt(words)
+        let run = try runUnchecked(words)
         guard run.hasSucceeded else { throw failure(of: run, words[0]) }
         return run.output
     }
@@ -30,7 +30,7 @@ struct ResticCommand {
     /// can't read.
     ///
     /// - Parameter only: if set, the only directory to which restic may write.
-    func attempt(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
+    func runUnchecked(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
         -> ToolRun
     {
         let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
@@ -55,7 +55,7 @@ struct ResticCommand {
     func failure(of run: ToolRun, _ subcommand: String) -> CommandError {
         relay?.failure
             ?? CommandError(
-                "restic \(subcommand): \(ResticCommand.cause(in: run.errorOutput))",
+                "restic \(subcommand): \(ResticCommand.errorMessage(in: run.errorOutput))",
                 fix:
                     "check the destination; older backups there need their own key: password: in the file, "
                     + "or RESTIC_PASSWORD for a restore"
@@ -63,7 +63,7 @@ struct ResticCommand {
     }
 
     /// Extracts the error message from restic's standard error. Ignores a trailing stack trace, recognized by its indented file lines.
-    static func cause(in errorOutput: String) -> String {
+    static func errorMessage(in errorOutput: String) -> String {
         let lines = errorOutput.split(separator: "\n")
         if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
         let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }

@@ -40,10 +40,10 @@ struct RestoreCheck {
     }
 
     /// Waits until the real services are healthy, for as long as their checks allow.
-    static func awaitOriginals(of group: VolumeGroup, _ paths: MeshPaths) {
+    static func waitForLiveServices(of group: VolumeGroup, _ paths: MeshPaths) {
         for spec in group.members.map(\.spec)
         where !VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty {
-            _ = RestoreCheck(spec: spec, name: spec.workload, paths: paths).illness {
+            _ = RestoreCheck(spec: spec, name: spec.workload, paths: paths).waitForHealthChecks {
                 VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty
             }
         }
@@ -58,9 +58,10 @@ struct RestoreCheck {
             throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
         }
         let leader: String? = original.primaryProgram?.name
-        nameMounts(in: &original.image, of: "")
+        redirectMounts(in: &original.image, of: "")
         for (index, program) in original.programs.enumerated() {
-            nameMounts(in: &original.programs[index].image, of: program.name == leader ? "" : program.name)
+            redirectMounts(
+                in: &original.programs[index].image, of: program.name == leader ? "" : program.name)
         }
         var sources: Set<String> = []
         for case .named(let volume) in original.images.flatMap(\.volumes).map(\.source) {
@@ -92,13 +93,14 @@ struct RestoreCheck {
             if isRestored { lent.append((place, source)) }
         }
         let file = FilePath.directory(of: tree) + "/trial.yaml"
-        try KeyFiles.replace(file, Array(YAMLText.configFileText(isolated(original, volumes)).utf8))
+        try KeyFiles.replace(
+            file, Array(YAMLText.configFileText(isolatedConfiguration(original, volumes)).utf8))
         try launch(file)
     }
 
     /// Redirects bind mounts and image-declared volumes to the restored data. A mount of a volume's subdirectory remains a
     /// read-only host directory.
-    private func nameMounts(in image: inout ImageSettings, of program: String) {
+    private func redirectMounts(in image: inout ImageSettings, of program: String) {
         guard !image.name.isEmpty else { return }
         for mount in spec.mounts
         where mount.isBackedByImplicitVolume && mount.program == program && mount.subpath.isEmpty {
@@ -108,7 +110,9 @@ struct RestoreCheck {
     }
 
     /// Returns the trial's configuration, which copies only the settings that give no access outside the workload.
-    private func isolated(_ original: WorkloadConfiguration, _ volumes: [String]) -> WorkloadConfiguration {
+    private func isolatedConfiguration(_ original: WorkloadConfiguration, _ volumes: [String])
+        -> WorkloadConfiguration
+    {
         func redirect(_ image: inout ImageSettings) {
             for (index, volume) in image.volumes.enumerated() {
                 switch volume.source {
@@ -138,13 +142,13 @@ struct RestoreCheck {
     private func launch(_ file: String) throws {
         let words = [try ProgramSearch.requireMeshProgram("mesh-launch"), "--config", file]
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
-        let child = try Child {
+        let child = try CapturedChildProcess {
             for variable in spec.inheritedEnvironment + spec.environment + places { putenv(strdup(variable)) }
             if chdir(spec.directory) == 0 { execv(words[0], words.map { strdup($0) } + [nil]) }
             return false
         }
-        defer { child.end() }
-        guard let failure = illness(unless: { child.status != nil }) else { return }
+        defer { child.terminate() }
+        guard let failure = waitForHealthChecks(unless: { child.status != nil }) else { return }
         throw CommandError(
             "\(spec.workload) failed to start from its backup: "
                 + "\(child.status == nil ? failure : child.lastOutput)",
@@ -155,12 +159,12 @@ struct RestoreCheck {
     }
 
     /// Polls the health checks until they pass. Returns nil on success, or a message with the last output of the failing check.
-    private func illness(unless hasEnded: () -> Bool) -> String? {
+    private func waitForHealthChecks(unless hasEnded: () -> Bool) -> String? {
         for check in RestoreCheck.checks(of: spec) {
             let duration =
                 check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
             let deadline = MonotonicTime.millisecondsExcludingSuspend() + 120_000 + Int(clamping: duration)
-            while let illness = ask(check) {
+            while let illness = runHealthCheck(check) {
                 guard !hasEnded(), MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     return "its health check failed: \(illness)"
                 }
@@ -170,21 +174,21 @@ struct RestoreCheck {
         return nil
     }
 
-    private func ask(_ check: HealthCheck) -> String? {
-        let child = try? Child {
+    private func runHealthCheck(_ check: HealthCheck) -> String? {
+        let child = try? CapturedChildProcess {
             let socket = try LauncherCommandSocket(of: name.description, in: paths)
             var run = try ExecSession(check.runRequest, isInteractive: false, at: socket)
             return try run.run() == .program(waitStatus: 0)
         }
         guard let child else { return "cannot start a process" }
-        defer { child.end() }
+        defer { child.terminate() }
         child.wait(milliseconds: Int(clamping: check.timeout.milliseconds))
         return child.status == 0 ? nil : child.lastOutput
     }
 }
 
 /// A forked process whose output is captured, and which is killed when its parent exits.
-private final class Child {
+private final class CapturedChildProcess {
     private let process: pid_t
     private let output = mesh_memory_file("output")
     private var waitStatus: Int32?
@@ -222,7 +226,7 @@ private final class Child {
         }
     }
 
-    func end() {
+    func terminate() {
         for signal in [SIGTERM, SIGKILL] where status == nil {
             kill(process, signal)
             wait(milliseconds: 5_000)

@@ -37,7 +37,7 @@ package struct ScheduledBackup {
     }
 
     private var state: VolumeRecord.BackupStatus {
-        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
+        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).matching(for: settings)
     }
 
     /// The job's name. It changes when the settings change or the key or backup host becomes available, which makes the job run
@@ -46,7 +46,7 @@ package struct ScheduledBackup {
         var hasher = Hasher()
         hasher.combine(group.backups)
         hasher.combine(volumes)
-        hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
+        hasher.combine(BackupKey.storedKey(settings, of: volumes[0], paths) != nil)
         if let host = settings.host, let hosts = DomainHosts.connectIfSynced(paths) {
             hasher.combine(try? HostDuty.isAlive(host, hosts))
         }
@@ -55,25 +55,26 @@ package struct ScheduledBackup {
 
     /// Whether the job should run: a backup is due, or the repository's id is unrecorded, as after an earlier release. Opening
     /// the repository repairs it and records the id.
-    package var isDue: Bool { isOwed || state.repository.isEmpty }
+    package var isDue: Bool { isBackupDue || state.repository.isEmpty }
 
     /// The volumes that have no recorded backup.
-    private var newVolumes: [String] {
+    private var volumesWithoutBackup: [String] {
         let lacking: [String] = group.volumesWithoutBackup(VolumeRecords(paths: paths).record(of:))
         return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
     }
 
-    private var jointKey: String { group.hasSeveralParts ? VolumeRecord.key(of: volumes) : "" }
+    private var multiPartGroupKey: String { group.hasSeveralParts ? VolumeRecord.key(of: volumes) : "" }
 
-    private var isOwed: Bool {
-        guard newVolumes.isEmpty else { return true }
+    private var isBackupDue: Bool {
+        guard volumesWithoutBackup.isEmpty else { return true }
         // Back up a newly merged group immediately, because its parts' backups are from different times. But don't supersede
         // backups that were only discovered in the repository.
-        if state.jointKey != jointKey, !jointKey.isEmpty, state.time > state.foundTime, state.trouble.isEmpty
+        if state.jointKey != multiPartGroupKey, !multiPartGroupKey.isEmpty, state.time > state.foundTime,
+            state.trouble.isEmpty
         {
             return true
         }
-        return BackupRules.isOwed(group.backups, after: state, at: KeyFiles.now()) { moment in
+        return BackupRules.isBackupDue(group.backups, after: state, at: KeyFiles.now()) { moment in
             var time = time_t(moment)
             var parts = tm()
             localtime_r(&time, &parts)
@@ -94,10 +95,10 @@ package struct ScheduledBackup {
         var isMade = false
         do {
             let place = try BackupDestination(settings, of: group, paths)
-            let isWanted = isForced || isOwed
-            if acceptsNewRepository { try place.forget() }
+            let isWanted = isForced || isBackupDue
+            if acceptsNewRepository { try place.clearBackupRecords() }
             let restic = try Restic(
-                settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
+                settings, key: try BackupKey.loadOrFetch(for: group, paths), for: volumes[0], paths)
             let id = try restic.open(at: place)
             // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
             let isMissing = try !isWanted && restic.backups().last(of: volumes[0]) == nil
@@ -109,19 +110,20 @@ package struct ScheduledBackup {
                 }
                     == true
             }
-            try note { $0.repository = id }
+            try updateBackupRecords { $0.repository = id }
             if isWanted || isMissing {
                 isMade = try backUp(
-                    restic, by: store, unlessFound: isForced ? [] : newVolumes.filter { !known.contains($0) })
+                    restic, by: store,
+                    unlessFound: isForced ? [] : volumesWithoutBackup.filter { !known.contains($0) })
             }
             if isMade {
                 // Test the restore before pruning, so that older backups are retained while the newest fails its trial.
-                try tryIfDue(restic, in: store)
-                try restic.forgetOlder(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
+                try testRestoreIfDue(restic, in: store)
+                try restic.pruneOldBackups(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
             }
-            try note { $0.trouble = "" }
+            try updateBackupRecords { $0.trouble = "" }
         } catch {
-            try? note {
+            try? updateBackupRecords {
                 ($0.trouble, $0.isMade) = (String(CommandError(error).description.prefix(500)), isMade)
             }
             throw error
@@ -133,32 +135,34 @@ package struct ScheduledBackup {
     /// - Parameter new: the volumes that this host has never backed up.
     /// - Returns: false, without backing up, if the repository already has a backup of any volume in `new`.
     private func backUp(_ restic: Restic, by store: SnapshotStore, unlessFound new: [String]) throws -> Bool {
-        for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
+        for volume in volumes { try ManagedVolume(volume, in: paths).requireIntactLink() }
         // A service that was redeployed after data loss must not supersede the backup that is about to be restored.
         if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
-            try note {
+            try updateBackupRecords {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
-                $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? jointKey : ""
+                $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? multiPartGroupKey : ""
             }
             return false
         }
         // Before the first backup, wait for the service to be healthy, because a database wouldn't start from a half-initialized
         // snapshot.
-        if !new.isEmpty { RestoreCheck.awaitOriginals(of: group, paths) }
+        if !new.isEmpty { RestoreCheck.waitForLiveServices(of: group, paths) }
         try VolumeExaminer(group, paths).verify(group)
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
-        for member in group.members { try runBefore(of: member.spec) }
+        for member in group.members { try runPreBackupCommand(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
         }
         try restic.backUp(volumes, lineages, in: try SnapshotUnpacking.unpack(store.directory))
-        try note { ($0.time, $0.jointKey) = (UInt64(clamping: snapshot.time.seconds), jointKey) }
+        try updateBackupRecords {
+            ($0.time, $0.jointKey) = (UInt64(clamping: snapshot.time.seconds), multiPartGroupKey)
+        }
         return true
     }
 
     /// Runs the weekly restore test if it is due. Restores into the snapshot's directory, where the snapshot has shown that there
     /// is space.
-    private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
+    private func testRestoreIfDue(_ restic: Restic, in store: SnapshotStore) throws {
         let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // Allow the test to run an hour early, because a daily backup could otherwise postpone it by a day.
@@ -167,12 +171,12 @@ package struct ScheduledBackup {
             throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")
         }
         let tree = try restic.restore(backup, into: store)
-        try note { $0.trialTime = UInt64(WallTime.currentSeconds()) }
+        try updateBackupRecords { $0.trialTime = UInt64(WallTime.currentSeconds()) }
         for trial in trials { try trial.run(on: tree) }
-        if !trials.isEmpty { try note { $0.startTime = UInt64(WallTime.currentSeconds()) } }
+        if !trials.isEmpty { try updateBackupRecords { $0.startTime = UInt64(WallTime.currentSeconds()) } }
     }
 
-    private func runBefore(of owner: WorkloadSpec) throws {
+    private func runPreBackupCommand(of owner: WorkloadSpec) throws {
         guard let before = owner.placement.data.backup?.before, !before.isEmpty,
             !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
         else { return }
@@ -188,10 +192,10 @@ package struct ScheduledBackup {
         }
     }
 
-    private func note(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
+    private func updateBackupRecords(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
         for volume in volumes {
             try VolumeRecords(paths: paths).update(volume) {
-                $0.backups = $0.backups.counting(for: settings)
+                $0.backups = $0.backups.matching(for: settings)
                 change(&$0.backups)
             }
         }

@@ -17,20 +17,22 @@ package final class CopySender {
     let snapshot: Snapshot
     private let content: SnapshotSender
     private var record: VolumeRecord
-    private var points: VolumePoints
+    private var points: OutgoingLineages
 
     /// This host's CPU architecture. Sent with each copy, because databases can't read files written on another architecture.
-    package static var processor: String {
+    package static var cpuArchitecture: String {
         var name = utsname()
         uname(&name)
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// Whether the snapshot is a draft for a move (see `MoveSource`). A draft isn't a valid copy, and its link can't be reused.
+    /// Whether the snapshot is a draft for a move (see `MoveSnapshotSource`). A draft isn't a valid copy, and its link can't be reused.
     package var isDraft: Bool { snapshot.isDraft }
 
     /// Verifies that the local volumes are the group's valid data, and takes the snapshot.
-    package convenience init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource? = nil)
+    package convenience init(
+        _ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSnapshotSource? = nil
+    )
         throws
     {
         try VolumeExaminer(group, paths).verify(group)
@@ -39,10 +41,12 @@ package final class CopySender {
 
     /// Takes an unverified snapshot on a former home host. The snapshot is used only for comparison.
     convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
-        try self.init(unverified: group, tries: 1, paths, move: MoveSource())
+        try self.init(unverified: group, tries: 1, paths, move: MoveSnapshotSource())
     }
 
-    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource?) throws {
+    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSnapshotSource?)
+        throws
+    {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
             throw CommandError("no data found for \(group.title)", fix: "start the service first")
@@ -58,7 +62,7 @@ package final class CopySender {
         self.group = group
         self.paths = paths
         self.snapshot = snapshot
-        points = VolumePoints(of: group.dataVolumes.filter(volumes.contains), paths)
+        points = OutgoingLineages(of: group.dataVolumes.filter(volumes.contains), paths)
         content = try SnapshotSender(snapshot)
         let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
@@ -70,7 +74,7 @@ package final class CopySender {
         record.bytes = UInt64(content.bytes)
     }
 
-    package func answer(_ hosts: [String]) -> HostMessage {
+    package func renewalResponse(_ hosts: [String]) -> HostMessage {
         .renewed(hosts: hosts, time: record.time, pauseMilliseconds: UInt64(snapshot.pauseMilliseconds))
     }
 
@@ -82,7 +86,7 @@ package final class CopySender {
         var record = record
         record.sourceClock = VolumeRecords.currentMilliseconds
         record.lineages = try points.offer(to: link.peer.host)
-        let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.processor)
+        let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.cpuArchitecture)
         try content.send(offer, over: link)
         points.confirm(by: link.peer.host)
         guard !isDraft else { return }
@@ -121,22 +125,22 @@ package final class CopySender {
         throws -> HostMessage
     {
         do {
-            let answer = try spread(group, view, tries, isRoutine: isRoutine, paths)
-            note("", group, paths)
+            let answer = try distributeCopies(group, view, tries, isRoutine: isRoutine, paths)
+            recordCopyProblem("", group, paths)
             return answer
         } catch {
-            note(CommandError(error).description, group, paths)
+            recordCopyProblem(CommandError(error).description, group, paths)
             throw error
         }
     }
 
-    private static func spread(
+    private static func distributeCopies(
         _ group: VolumeGroup, _ view: VolumeView, _ tries: Int, isRoutine: Bool, _ paths: MeshPaths
     ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
         var failures: [CommandError] = []
-        for host in group.candidates(among: view.hosts) where served.count + 1 < group.copies {
+        for host in group.copyCandidates(among: view.hosts) where served.count + 1 < group.copies {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
@@ -149,29 +153,30 @@ package final class CopySender {
         guard let sender, served.count + 1 >= group.copies else {
             let lack = "\(served.count + 1) of \(group.copies) copies are up to date: "
             let reasons = failures.map(\.what).joined(separator: "; ")
-            let isPinned: Bool = view.hosts.count > 1 && view.hosts.count { group.fits($0.hostStatus) } < 2
+            let isPinned: Bool =
+                view.hosts.count > 1 && view.hosts.count { group.meetsConditions($0.hostStatus) } < 2
             throw CommandError(
                 lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
-        dropSurplus(group, besides: served, view, paths)
-        return sender.answer(served)
+        dropSurplusCopies(group, besides: served, view, paths)
+        return sender.renewalResponse(served)
     }
 
-    package static func dropSurplus(
+    package static func dropSurplusCopies(
         _ group: VolumeGroup, besides served: [String], _ view: VolumeView, _ paths: MeshPaths
     ) {
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
         // Send no drop request without lineages (version histories), because the receiving host would treat it as a user's
         // explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
-        for host in view.surplus(of: group, besides: served) {
+        for host in view.hostsWithStaleCopies(of: group, besides: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }
             for volume in group.volumes { _ = try? link.request(.drop(volume: volume, lineages: lineages)) }
         }
     }
 
-    static func note(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
+    static func recordCopyProblem(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
         let records = VolumeRecords(paths: paths)
         let text = String(trouble.prefix(500))
         for volume in group.volumes where records.record(of: volume) != nil {

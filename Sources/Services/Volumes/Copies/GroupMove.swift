@@ -39,14 +39,18 @@ package struct GroupMove {
             throw CommandError(
                 "the mesh release on \(group.home) cannot move volumes", fix: "upgrade that host")
         }
-        if host != group.home, let reason = GroupMove.tie(of: group, to: home, hosts.runner.paths) {
+        if host != group.home,
+            let reason = GroupMove.pinnedMountError(of: group, to: home, hosts.runner.paths)
+        {
             throw reason
         }
     }
 
     /// Returns an error if a mount pins the group to its home host: either the group's own mount, or another project's mount of
     /// its data.
-    private static func tie(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths) -> CommandError? {
+    private static func pinnedMountError(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths)
+        -> CommandError?
+    {
         if let mount = group.fixedMount {
             return CommandError(
                 "\(group.title) stays on \(group.home) with \(mount.displayName), which cannot be moved",
@@ -77,8 +81,8 @@ package struct GroupMove {
     ///
     /// - Parameter returns: whether bind mounts that originated on the target host replace their original directories there.
     /// - Returns: a description of the outcome, to be printed after the service's name.
-    package func carryOut(returns: Bool = false) throws -> OutcomeText {
-        let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
+    package func perform(returns: Bool = false) throws -> OutcomeText {
+        let begin: Int = try runSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
         guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
         let away = HumanReadable.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
@@ -100,7 +104,7 @@ package struct GroupMove {
         }
     }
 
-    private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
+    private func sendSnapshot(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
             // Omit the workloads in the last pass, because the home host has processed the group's stop by then, so its orders
             // are current.
@@ -117,7 +121,7 @@ package struct GroupMove {
 
     /// Runs the controller's steps to completion. Returns the time at which the group was stopped, from
     /// `MonotonicTime.millisecondsExcludingSuspend`.
-    private func takeSteps(_ first: MoveController) throws -> Int {
+    private func runSteps(_ first: MoveController) throws -> Int {
         var controller: MoveController = first
         let volume: String = group.volumes[0]
         var links: [String: HostLink] = [:]
@@ -137,14 +141,14 @@ package struct GroupMove {
         var handlers: [(Int32, sig_t?)] = []
         defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
-            while let step = try next(of: &controller) {
+            while let step = try nextStep(of: &controller) {
                 switch step {
                 case .prepare:
                     try ask(host, .prepare(volume: volume))
                     _ = try link(group.home)
                     Notices.send(
                         Table.sanitized("mesh: copying the data of \(group.title) to \(host)") + "\n")
-                case .send(let isLast): sentAt = try send(by: link(group.home), isLast: isLast)
+                case .send(let isLast): sentAt = try sendSnapshot(by: link(group.home), isLast: isLast)
                 case .stop(let current):
                     // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
@@ -152,7 +156,7 @@ package struct GroupMove {
                     // Exclude services that are already paused, because `mesh eject` moves services that it has paused itself.
                     let stop = try ServicePause(
                         of: current.members.map(\.spec.workload), hosts, includesPaused: false)
-                    try ask(group.home, .hold(volume: volume, orders: stop.resumptions))
+                    try ask(group.home, .hold(volume: volume, orders: stop.resumptionOrders))
                     pause = stop
                     try stop.begin()
                 case .wait: break
@@ -164,26 +168,26 @@ package struct GroupMove {
             }
         } catch {
             if controller.resumesAfterFailure { pause?.resumeAfterFailure() }
-            throw (error as? MoveController.Failure).map(wording) ?? error
+            throw (error as? MoveController.Failure).map(commandError) ?? error
         }
         return stoppedAt
     }
 
     /// Blocks until the controller returns a step other than `.wait`, or nil if the move is complete.
-    private func next(of controller: inout MoveController) throws -> MoveController.Step? {
+    private func nextStep(of controller: inout MoveController) throws -> MoveController.Step? {
         var step: MoveController.Step?
         try hosts.runner.wait(deadline: nil, recheck: 1_000) {
             let groups: [VolumeGroup] = try hosts.groups {
                 !$0.volumes.isEmpty && $0.workload.namespace == group.namespace
             }
-            step = try controller.next(groups, hosts.volumeView(), at: .current())
+            step = try controller.nextStep(groups, hosts.volumeView(), at: .current())
             if case .wait? = step { return false }
             return true
         }
         return step
     }
 
-    private func wording(of failure: MoveController.Failure) -> CommandError {
+    private func commandError(of failure: MoveController.Failure) -> CommandError {
         switch failure {
         case .changed:
             CommandError(
@@ -200,7 +204,7 @@ package struct GroupMove {
     /// Moves each service with volumes from `host` to the best host that accepts it, for `mesh hosts drain`.
     ///
     /// - Returns: an error message for each service that didn't move, or doesn't run on its new host.
-    static func empty(_ host: String, besides namespaces: Set<String>, _ hosts: DomainHosts) throws
+    static func drain(_ host: String, besides namespaces: Set<String>, _ hosts: DomainHosts) throws
         -> [String]
     {
         var failures: [String] = []
@@ -211,7 +215,7 @@ package struct GroupMove {
             for target in open
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {
-                    let outcome = try GroupMove(group, to: target, hosts).carryOut()
+                    let outcome = try GroupMove(group, to: target, hosts).perform()
                     Notices.send(Table.sanitized("mesh: \(group.title): \(outcome.text)") + "\n")
                     reasons = []
                 } catch { reasons.append("mesh: \(CommandError(error))") }

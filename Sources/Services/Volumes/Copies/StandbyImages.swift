@@ -23,7 +23,7 @@ package enum StandbyImages {
     }
 
     /// Returns the spec's images that this host lacks.
-    static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
+    static func missingImages(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)
         return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
@@ -35,12 +35,12 @@ package enum StandbyImages {
     package static func fetch(_ selection: Selection = .all, for spec: WorkloadSpec, _ paths: MeshPaths)
         throws
     {
-        for name in missing(for: spec, paths)
+        for name in missingImages(for: spec, paths)
         where selection == .all || spec.imageOrigins[name.fullName]?.index.isEmpty == true {
             let store = ImageStore(paths: paths)
             do throws(CommandError) {
-                _ = try store.bringFromAnywhere(ImageSource(of: name), as: name, ordered: spec.images)
-                try store.clean()
+                _ = try store.fetchFromAnySource(ImageSource(of: name), as: name, ordered: spec.images)
+                try store.removeUnusedData()
             } catch {
                 throw CommandError(
                     "cannot fetch the image \(name.shortName): \(error.what)",

@@ -20,7 +20,7 @@ import SystemIO
 import Workloads
 
 package struct BindEdits {
-    private let bind: MovedBind
+    private let bind: RelocatedBindMount
     private let paths: MeshPaths
     /// The baseline listing of the directory, or nil if there is nothing to compare.
     private var listing: FileListing?
@@ -29,10 +29,10 @@ package struct BindEdits {
     private var isFirst: Bool = false
     private var isTooLarge: Bool = false
 
-    package init(_ bind: MovedBind, _ paths: MeshPaths) {
+    package init(_ bind: RelocatedBindMount, _ paths: MeshPaths) {
         self.bind = bind
         self.paths = paths
-        if isHome {
+        if isOnHomeHost {
             guard let record = LineageRecords(paths: paths).record(of: bind.volume), record.isMade,
                 record.location.isEmpty
             else { return }
@@ -50,13 +50,13 @@ package struct BindEdits {
         if !isFirst || !entries.isEmpty { (listing, current) = (record, entries) }
     }
 
-    private var isHome: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
+    private var isOnHomeHost: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
 
     /// Reports the pending edits and conflicts, without changing anything locally or on the home host.
     ///
     /// - Parameter chosen: files to treat as edited even if the user hasn't changed them.
-    package func preview(with chosen: [String] = []) -> MovedBind.Edits {
-        var result = MovedBind.Edits()
+    package func preview(with chosen: [String] = []) -> RelocatedBindMount.Edits {
+        var result = RelocatedBindMount.Edits()
         result.isTooLarge = isTooLarge
         guard let listing else { return result }
         var edits = FileEdits(from: listing, to: current)
@@ -66,7 +66,7 @@ package struct BindEdits {
             let review: EditReview = try review(&edits)
             (result.conflicts, result.databases) = (review.conflicts, review.databases)
             result.openFiles = review.openFiles
-            if !review.isBlocked { try refuseLarge(edits) }
+            if !review.isBlocked { try checkSizeLimit(edits) }
         } catch { result.obstacle = CommandError(error).what }
         result.files = edits.edits.map(\.path)
         return result
@@ -78,9 +78,9 @@ package struct BindEdits {
             return
         }
         let all: [FileEdits.Edit] = edits.edits
-        try refuseIfBlocked(try review(&edits))
+        try throwIfBlocked(try review(&edits))
         try write(edits)
-        try record(all)
+        try updateListing(all)
     }
 
     /// Delivers the edits, and resolves each conflict in favor of the user's file. Edits to database files stay pending.
@@ -89,8 +89,8 @@ package struct BindEdits {
         _ = try compare(addingTo: &edits, chosen: chosen)
         let all: [FileEdits.Edit] = edits.edits
         let found: EditReview = try review(&edits)
-        guard found.isComplete else { throw earlierHome }
-        if !found.openFiles.isEmpty { try refuseIfBlocked(found) }
+        guard found.isComplete else { throw outdatedHomeHostError }
+        if !found.openFiles.isEmpty { try throwIfBlocked(found) }
         let (conflicts, databases) = (Set(found.conflicts), Set(found.databases))
         edits.edits = edits.edits.filter { !databases.contains($0.path) }.map {
             conflicts.contains($0.path)
@@ -98,7 +98,7 @@ package struct BindEdits {
         }
         edits.usedAt = .max
         try write(edits)
-        try record(all.filter { !databases.contains($0.path) })
+        try updateListing(all.filter { !databases.contains($0.path) })
     }
 
     /// Resolves in favor of the service each file whose edit is blocked, or that differs without having been edited.
@@ -111,7 +111,7 @@ package struct BindEdits {
         let review: EditReview = try review(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
         // The first resolution creates the listing, so it must also record the files that the home host already has.
-        try record(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
+        try updateListing(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
         return blocked.sorted()
     }
 
@@ -141,10 +141,10 @@ package struct BindEdits {
 
     private func write(_ reviewed: FileEdits) throws {
         guard case var edits = reviewed, !edits.edits.isEmpty else { return }
-        try refuseLarge(edits)
+        try checkSizeLimit(edits)
         try addContent(to: &edits)
         edits.isTrial = false
-        try refuseIfBlocked(try send(edits))
+        try throwIfBlocked(try send(edits))
     }
 
     /// Sends the edits to the home host as a dry run. If the directory has no listing yet, drops the edits that the home host
@@ -153,7 +153,7 @@ package struct BindEdits {
         guard !edits.edits.isEmpty else { return EditReview() }
         var review: EditReview = try send(edits)
         if !review.isComplete {
-            guard !isFirst, let root = FilePlace(root: bind.directory) else { throw earlierHome }
+            guard !isFirst, let root = FileLocation(root: bind.directory) else { throw outdatedHomeHostError }
             var databases = DatabaseFiles(in: root)
             review.databases = edits.edits.map(\.path).filter { databases.contains($0) }
         }
@@ -169,12 +169,12 @@ package struct BindEdits {
         return review
     }
 
-    private var earlierHome: CommandError {
+    private var outdatedHomeHostError: CommandError {
         CommandError(
             "\(bind.home) runs an earlier release, which can't do this safely", fix: "see mesh upgrade")
     }
 
-    private func refuseIfBlocked(_ review: EditReview) throws {
+    private func throwIfBlocked(_ review: EditReview) throws {
         guard review.isBlocked else { return }
         throw CommandError(
             "cannot apply your edits: \(bind.workload) is using or has changed "
@@ -182,7 +182,7 @@ package struct BindEdits {
             fix: "see mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))")
     }
 
-    private func refuseLarge(_ edits: FileEdits) throws {
+    private func checkSizeLimit(_ edits: FileEdits) throws {
         let bytes: Int = edits.edits.reduce(0) { $0 + ($1.after?.size ?? 0) }
         guard bytes > Limits.editedBytesMaximum else { return }
         throw CommandError(
@@ -192,10 +192,10 @@ package struct BindEdits {
     }
 
     private func addContent(to edits: inout FileEdits) throws {
-        let root: FilePlace? = FilePlace(root: bind.directory)
+        let root: FileLocation? = FileLocation(root: bind.directory)
         for (index, edit) in edits.edits.enumerated() {
             guard let after = edit.after else { continue }
-            guard let place = root?.below(edit.path),
+            guard let place = root?.descendant(edit.path),
                 let content = after.content(place.name, in: place.parent),
                 FileState(place.name, in: place.parent, known: after) == after
             else {
@@ -208,7 +208,7 @@ package struct BindEdits {
     }
 
     /// Updates the listing, so that these edits are no longer pending.
-    private func record(_ edits: [FileEdits.Edit], discarding discarded: Set<String> = []) throws {
+    private func updateListing(_ edits: [FileEdits.Edit], discarding discarded: Set<String> = []) throws {
         guard var listing else { return }
         let now: Int = Int(WallTime.current().milliseconds) * 1_000_000
         for edit in edits {
@@ -219,7 +219,7 @@ package struct BindEdits {
             listing.deliveries[edit.path] = isFile && !discarded.contains(edit.path) ? now : nil
         }
         listing.discarded.formUnion(discarded.filter { current[$0] != nil })
-        if listing.deliveries.count > MovedBind.Edits.filesMaximum {
+        if listing.deliveries.count > RelocatedBindMount.Edits.filesMaximum {
             listing.deliveries = listing.deliveries.filter { current[$0.key] != nil }
         }
         try listing.write(for: bind.volume, isCheckout: isCheckout, paths)
@@ -227,7 +227,7 @@ package struct BindEdits {
 
     private func send(_ edits: FileEdits) throws -> EditReview {
         let answer: [UInt8]
-        if isHome {
+        if isOnHomeHost {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
             // Check the host's status first, because connecting to a lost host takes more than a minute to fail.

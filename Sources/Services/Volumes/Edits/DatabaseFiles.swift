@@ -35,21 +35,21 @@ struct DatabaseFiles {
         ".sh", ".sql", ".txt", ".md", ".signal",
     ]
 
-    private let root: FilePlace
+    private let root: FileLocation
     /// A cache of whether each examined directory belongs to a database, keyed by relative path.
     private var directories: [String: Bool] = [:]
 
-    init(in root: FilePlace) { self.root = root }
+    init(in root: FileLocation) { self.root = root }
 
     /// Whether writing or removing this path would change a database. The path needn't exist.
     mutating func contains(_ path: String) -> Bool {
         let parts: [Substring] = path.split(separator: "/")
         let name: String = parts.last.map(String.init) ?? ""
-        let head: [UInt8]? = head(of: path)
+        let head: [UInt8]? = leadingBytes(of: path)
         if let head, isDatabase(path, head) { return true }
         for ending in DatabaseFiles.logEndings where path.hasSuffix(ending) {
             let main: String = String(path.dropLast(ending.count))
-            if head != nil || self.head(of: main) != nil { return true }
+            if head != nil || self.leadingBytes(of: main) != nil { return true }
         }
         guard
             let depth = parts.indices.first(where: {
@@ -79,7 +79,7 @@ struct DatabaseFiles {
         // LevelDB and RocksDB name their manifest in the file CURRENT.
         let found: Bool =
             DatabaseFiles.markers.contains { exists("\(directory)/\($0)") }
-            || head(of: directory + "/CURRENT")?.starts(with: "MANIFEST-".utf8) == true
+            || leadingBytes(of: directory + "/CURRENT")?.starts(with: "MANIFEST-".utf8) == true
         directories[directory] = found
         return found
     }
@@ -87,12 +87,12 @@ struct DatabaseFiles {
     private func exists(_ path: String) -> Bool { state(of: path) != nil }
 
     private func state(of path: String) -> FileState? {
-        root.below(path).flatMap { FileState($0.name, in: $0.parent, hashes: false) }
+        root.descendant(path).flatMap { FileState($0.name, in: $0.parent, hashes: false) }
     }
 
     /// The first bytes of a regular file; nil for any other path.
-    private func head(of path: String) -> [UInt8]? {
-        guard let state = state(of: path), state.kind == .file, let place = root.below(path) else {
+    private func leadingBytes(of path: String) -> [UInt8]? {
+        guard let state = state(of: path), state.kind == .file, let place = root.descendant(path) else {
             return nil
         }
         return (try? place.parent.child(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0))

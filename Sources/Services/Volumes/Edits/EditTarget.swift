@@ -40,7 +40,7 @@ package struct EditTarget {
         (home, workload, mount) = (owner ?? "", name, nil)
     }
 
-    package func bind(in directory: String) -> MovedBind {
-        MovedBind(volume: volume, directory: directory, home: home, workload: workload)
+    package func bind(in directory: String) -> RelocatedBindMount {
+        RelocatedBindMount(volume: volume, directory: directory, home: home, workload: workload)
     }
 }

@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 package struct EditWriter {
-    private let root: FilePlace
+    private let root: FileLocation
     /// The directory that keeps the former versions of replaced and removed files.
     private let aside: String
     /// The paths that are mount points in running programs, which wouldn't see a replacement file of the same name.
@@ -20,17 +20,17 @@ package struct EditWriter {
     package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
     {
         let records = LineageRecords(paths: paths)
-        return try records.withLock(volume.title) {
-            guard let record = records.record(of: volume.title), record.hold == nil,
+        return try records.withLock(volume.qualifiedName) {
+            guard let record = records.record(of: volume.qualifiedName), record.hold == nil,
                 FileStatus(volume.directory) != nil
             else {
                 throw CommandError(
-                    "cannot apply your edits: the volume \(volume.title) is missing or blocked on its host",
+                    "cannot apply your edits: the volume \(volume.qualifiedName) is missing or blocked on its host",
                     fix: "see mesh ps")
             }
             var edits = try FileEdits(canonical: bytes)
             edits.filesInUse = FilesInUse(of: volume, paths)
-            let worker = try SnapshotWorker(["edit", volume.directory, volume.placeForEditedFiles])
+            let worker = try SnapshotWorker(["edit", volume.directory, volume.editedFilesArchivePath])
             try worker.stream.send(edits.encoded())
             switch try HostMessage(canonical: worker.stream.receive(atMost: HostMessage.bytesMaximum)) {
             case .bytes(let review): return review
@@ -52,7 +52,7 @@ package struct EditWriter {
     }
 
     static func apply(_ edits: FileEdits, to directory: String, aside: String) throws -> EditReview {
-        guard let root = FilePlace(root: directory) else { throw DiskSpace.writeError(directory) }
+        guard let root = FileLocation(root: directory) else { throw DiskSpace.writeError(directory) }
         let review: EditReview = review(edits, in: root)
         if !edits.readsReview, let path = (review.databases + review.openFiles).first {
             throw CommandError(
@@ -64,12 +64,12 @@ package struct EditWriter {
         return review
     }
 
-    private static func review(_ edits: FileEdits, in root: FilePlace) -> EditReview {
+    private static func review(_ edits: FileEdits, in root: FileLocation) -> EditReview {
         var (review, databases) = (EditReview(), DatabaseFiles(in: root))
         let new = Set(edits.edits.filter { $0.after?.kind == .directory }.map(\.path))
         let removed = Set(edits.edits.filter { $0.after == nil }.map(\.path))
         for edit in edits.edits {
-            guard let place = root.below(edit.path) else {
+            guard let place = root.descendant(edit.path) else {
                 // The path doesn't resolve, as when the service has removed or replaced one of the file's parent directories.
                 let parent = String(edit.path[..<(edit.path.lastIndex(of: "/") ?? edit.path.startIndex)])
                 guard edit.after != nil else { continue }
@@ -102,7 +102,7 @@ package struct EditWriter {
     /// Returns whether the edit would change an open file, or remove a mount point or change its type. A mounted file may be
     /// overwritten in place.
     private static func isInUse(
-        _ edit: FileEdits.Edit, _ current: FileState?, at place: FilePlace, _ files: FilesInUse
+        _ edit: FileEdits.Edit, _ current: FileState?, at place: FileLocation, _ files: FilesInUse
     ) -> Bool {
         if !edit.path.isEmpty, files.mounts.contains(edit.path), current?.kind != edit.after?.kind {
             return true
@@ -111,7 +111,8 @@ package struct EditWriter {
     }
 
     /// Returns whether the directory still has entries after the `removed` paths are deleted, so that a file can't replace it.
-    private static func hasEntries(_ place: FilePlace, at path: String, besides removed: Set<String>) -> Bool
+    private static func hasEntries(_ place: FileLocation, at path: String, besides removed: Set<String>)
+        -> Bool
     {
         guard let directory = place.parent.child(place.name),
             let names = try? SnapshotScan.names(in: directory.descriptor)
@@ -120,7 +121,7 @@ package struct EditWriter {
             let inner: String = "\(path)/\(name)"
             return !removed.contains(inner)
                 || FileState(name, in: directory, hashes: false)?.kind == .directory
-                    && place.below(name).map { hasEntries($0, at: inner, besides: removed) } != false
+                    && place.descendant(name).map { hasEntries($0, at: inner, besides: removed) } != false
         }
     }
 
@@ -131,7 +132,7 @@ package struct EditWriter {
                 "cannot write \(edit.path.isEmpty ? root.name : edit.path): \(errorText(errno))",
                 fix: "check the volume's disk")
         }
-        guard let place = root.below(edit.path) else { return try check(edit.after == nil ? 0 : -1) }
+        guard let place = root.descendant(edit.path) else { return try check(edit.after == nil ? 0 : -1) }
         let (parent, name): (Int32, String) = (place.parent.descriptor, place.name)
         let current: FileState? = edit.currentState(at: place)
         if let current, current.kind != edit.after?.kind {
@@ -163,7 +164,7 @@ package struct EditWriter {
     ///
     /// - Parameter isMounted: whether the file is a mount point, and so is overwritten in place.
     private func replace(
-        _ place: FilePlace, with content: [UInt8], _ state: FileState, isMounted: Bool,
+        _ place: FileLocation, with content: [UInt8], _ state: FileState, isMounted: Bool,
         _ check: (Int32) throws -> Void
     ) throws {
         let parent: Int32 = place.parent.descriptor
@@ -178,7 +179,7 @@ package struct EditWriter {
             let file: Int32 = openat(parent, draft, flags, state.permissions)
             try check(file)
             defer { close(file) }
-            if isMounted { try check(EditWriter.reserve(content.count, in: file)) }
+            if isMounted { try check(EditWriter.preallocate(content.count, in: file)) }
             try check(FileBytes.write(content, to: file) ? fchmod(file, state.permissions) : -1)
             if isMounted { try check(ftruncate(file, content.count)) }
             let time = timespec(
@@ -196,7 +197,7 @@ package struct EditWriter {
     /// Allocates a file's space before it is overwritten, so that a full disk leaves its content intact.
     ///
     /// - Returns: 0, or -1 with `errno` set.
-    private static func reserve(_ bytes: Int, in file: Int32) -> Int32 {
+    private static func preallocate(_ bytes: Int, in file: Int32) -> Int32 {
         var status = stat()
         guard fstat(file, &status) == 0 else { return -1 }
         guard bytes > status.st_size,
@@ -209,7 +210,7 @@ package struct EditWriter {
 
     /// Preserves a file's current version. Prefers a hard link, which also captures the writes of a program that opened the file
     /// after the review.
-    private func setAside(_ path: String, _ place: FilePlace, _ state: FileState) throws {
+    private func setAside(_ path: String, _ place: FileLocation, _ state: FileState) throws {
         var target: String = FilePath.directory(of: aside)
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
             guard mkdir(target, 0o755) == 0 && Durable.syncDirectoryEntry(target) || errno == EEXIST,
@@ -224,7 +225,7 @@ package struct EditWriter {
         guard Durable.syncDirectoryEntry(target) else { throw DiskSpace.writeError(target) }
     }
 
-    private func copy(_ place: FilePlace, _ state: FileState, to target: String) throws {
+    private func copy(_ place: FileLocation, _ state: FileState, to target: String) throws {
         if state.kind == .link {
             guard let content = state.content(place.name, in: place.parent),
                 symlink(content.nulTerminated, target) == 0
@@ -243,7 +244,7 @@ package struct EditWriter {
 
 extension FileEdits.Edit {
     /// Returns the state of the home host's file. The file is hashed if the user's versions are, so that they can be compared.
-    fileprivate func currentState(at place: FilePlace) -> FileState? {
+    fileprivate func currentState(at place: FileLocation) -> FileState? {
         let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
         let limit: Int = max(FileState.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))
         // When comparing unedited files, pass the known state, so that only files whose size or time differs are read.

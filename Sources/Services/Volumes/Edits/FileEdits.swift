@@ -66,7 +66,7 @@ struct FileEdits: Equatable {
     func encoded() -> [UInt8] {
         let items: [CBOR] = edits.map {
             .array([
-                .text($0.path), $0.before?.item ?? .null, $0.after?.item ?? .null, .bool($0.isKnown),
+                .text($0.path), $0.before?.cbor ?? .null, $0.after?.cbor ?? .null, .bool($0.isKnown),
                 .bytes($0.content),
             ])
         }

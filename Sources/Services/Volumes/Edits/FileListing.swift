@@ -48,7 +48,7 @@ struct FileListing: Equatable {
         read(file(for: volume, paths))
     }
 
-    static func stored(ofCheckout bind: MovedBind, _ paths: MeshPaths) -> FileListing? {
+    static func stored(ofCheckout bind: RelocatedBindMount, _ paths: MeshPaths) -> FileListing? {
         read(file(for: bind.volume, checkout: bind.directory, paths))
     }
 
@@ -66,7 +66,9 @@ struct FileListing: Equatable {
     }
 
     /// Saves the listing of the volume's original directory. Errors are ignored, because this listing can be rebuilt.
-    func keep(for volume: String, _ paths: MeshPaths) { try? write(for: volume, isCheckout: false, paths) }
+    func saveIgnoringErrors(for volume: String, _ paths: MeshPaths) {
+        try? write(for: volume, isCheckout: false, paths)
+    }
 
     func write(for volume: String, isCheckout: Bool, _ paths: MeshPaths) throws {
         let file: String =
@@ -89,7 +91,7 @@ struct FileListing: Equatable {
     func encoded() -> [UInt8] {
         CBOR.array([
             .text(directory), markerID.map { .unsigned($0) } ?? .null, .unsigned(UInt64(clamping: usedAt)),
-            .texts(edited.sorted()), entries.map { .members($0) { $0.item } } ?? .null,
+            .texts(edited.sorted()), entries.map { .members($0) { $0.cbor } } ?? .null,
             .members(deliveries) { .unsigned(UInt64(clamping: $0)) }, .texts(discarded.sorted()),
         ]).encoded()
     }
@@ -108,7 +110,7 @@ extension FileListing {
     }
 
     /// Loads the stored listing, or creates a listing now. Returns nil if the directory isn't known to have held the volume.
-    init?(of bind: MovedBind, _ paths: MeshPaths) {
+    init?(of bind: RelocatedBindMount, _ paths: MeshPaths) {
         let id: UInt64? = MarkerAttribute.marker(of: bind.directory)?.id
         if let stored = FileListing.stored(for: bind.volume, paths) {
             guard stored.directory == bind.directory || id != nil && id == stored.markerID else { return nil }
@@ -126,7 +128,9 @@ extension FileListing {
 
     /// Returns bounds on the time when a program last wrote to the directory. Mistaking such a write for a user's edit would
     /// damage the data.
-    private static func lastUse(of bind: MovedBind, _ paths: MeshPaths) -> (earliest: Int, latest: Int)? {
+    private static func lastUse(of bind: RelocatedBindMount, _ paths: MeshPaths) -> (
+        earliest: Int, latest: Int
+    )? {
         let second: Int = 1_000_000_000
         func nanoseconds(_ path: String) -> Int? {
             var status = stat()
@@ -135,7 +139,7 @@ extension FileListing {
         guard ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory else {
             // Use the time at which the volume's link was set aside, because earlier releases recorded nothing else.
             let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
-                $0.title.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
+                $0.qualifiedName.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
             }
             return links.compactMap { nanoseconds($0.directory) }.max().map { ($0, $0) }
         }
@@ -149,9 +153,9 @@ extension FileListing {
     }
 }
 
-extension MovedBind {
+extension RelocatedBindMount {
     /// Saves a listing of each user directory that holds the group's data. Called for a move, after the group's programs have exited.
-    package static func noteDeparture(of group: VolumeGroup, _ paths: MeshPaths) {
+    package static func saveListingsForMove(of group: VolumeGroup, _ paths: MeshPaths) {
         for bind in all(of: group, paths)
         where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {
             FileListing.remove(for: bind.volume, paths)
@@ -159,19 +163,20 @@ extension MovedBind {
                 directory: bind.directory, markerID: MarkerAttribute.marker(of: bind.directory)?.id,
                 usedAt: 0,
                 entries: FileState.all(in: bind.directory, known: [:])
-            ).keep(for: bind.volume, paths)
+            ).saveIgnoringErrors(for: bind.volume, paths)
         }
     }
 
     /// Returns the group's bind mounts that originated on this host.
-    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [MovedBind] {
+    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RelocatedBindMount] {
         let own: String? = ImageHost.ownName(paths)
-        var binds: [String: MovedBind] = [:]
+        var binds: [String: RelocatedBindMount] = [:]
         for spec in group.members.map(\.spec) {
             for mount in spec.mounts where mount.role == .data && mount.origin?.host == own {
                 let volume: String = spec.qualifiedName(ofVolume: mount.volume)
                 binds[volume] = mount.origin.map {
-                    MovedBind(volume: volume, directory: $0.path, home: group.home, workload: spec.workload)
+                    RelocatedBindMount(
+                        volume: volume, directory: $0.path, home: group.home, workload: spec.workload)
                 }
             }
         }

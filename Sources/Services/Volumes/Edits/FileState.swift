@@ -27,7 +27,7 @@ struct FileState: Equatable {
             ? size == other.size && modified == other.modified : hash == other.hash
     }
 
-    var item: CBOR {
+    var cbor: CBOR {
         .array([
             .unsigned(kind.rawValue), .unsigned(UInt64(permissions)), .unsigned(UInt64(size)),
             .unsigned(UInt64(truncatingIfNeeded: modified)), .bytes(hash),
@@ -88,7 +88,7 @@ extension FileState {
     {
         var largeBytesLeft: Int = isCheckout ? Limits.editedBytesMaximum : 0
         var limit: Int { max(hashedBytesMaximum, largeBytesLeft) }
-        guard let place = FilePlace(root: path),
+        guard let place = FileLocation(root: path),
             let top = FileState(place.name, in: place.parent, upTo: limit)
         else {
             return [:]
@@ -101,7 +101,7 @@ extension FileState {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
             }
             for case let name? in names.lazy.map({ String(validating: $0, as: UTF8.self) })
-            where entries.count <= MovedBind.Edits.filesMaximum {
+            where entries.count <= RelocatedBindMount.Edits.filesMaximum {
                 let hashes: Bool = hashed < Limits.editedBytesMaximum
                 // Rehash small files, because unpacking an archive with fixed timestamps can change a file without changing its
                 // size or time.
@@ -117,13 +117,13 @@ extension FileState {
             }
         }
         visit(place.parent.child(place.name), "")
-        return entries.count > MovedBind.Edits.filesMaximum ? nil : entries
+        return entries.count > RelocatedBindMount.Edits.filesMaximum ? nil : entries
     }
 }
 
 /// A file's location, as an open parent directory and a name. Links below the root are never followed, because a workload can
 /// create them.
-struct FilePlace {
+struct FileLocation {
     let parent: SnapshotFile
     let name: String
 
@@ -144,14 +144,14 @@ struct FilePlace {
     }
 
     /// Resolves a relative path below this location. Returns nil if a parent directory is missing, or the path could escape the root.
-    func below(_ path: String) -> FilePlace? {
-        var place: FilePlace = self
+    func descendant(_ path: String) -> FileLocation? {
+        var place: FileLocation = self
         for name in path.split(separator: "/") {
             guard name != "..", name != ".", !name.utf8.contains(0),
                 let directory = place.parent.child(place.name),
                 FileState(place.name, in: place.parent, hashes: false)?.kind == .directory
             else { return nil }
-            place = FilePlace(parent: directory, name: String(name))
+            place = FileLocation(parent: directory, name: String(name))
         }
         return place
     }

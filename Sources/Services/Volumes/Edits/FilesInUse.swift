@@ -14,7 +14,8 @@ struct FilesInUse: Equatable {
 
 extension FilesInUse {
     init(of volume: ManagedVolume, _ paths: MeshPaths) {
-        let processes: [pid_t] = VolumeWriters(of: [volume.title], in: paths, withReaders: true).processes()
+        let processes: [pid_t] = VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true)
+            .processes()
         guard !processes.isEmpty else { return }
         // An inode number identifies a file only together with its device.
         let directory: String = FilePath.resolved(volume.directory)
@@ -35,14 +36,16 @@ extension FilesInUse {
             for source in own.map({ $0.root.split(separator: "/") }) where source.starts(with: top) {
                 mounts.insert(source.dropFirst(top.count).joined(separator: "/"))
             }
-            let written = OpenFiles.written(by: [process], onMounts: Set(own.compactMap { UInt64($0.id) }))
-            let mapped: [UInt64] = FilesInUse.mapped(in: FilesInUse.read("maps", of: process), on: devices)
+            let written = OpenFiles.inodesOpenForWriting(
+                by: [process], onMounts: Set(own.compactMap { UInt64($0.id) }))
+            let mapped: [UInt64] = FilesInUse.mappedInodes(
+                in: FilesInUse.read("maps", of: process), on: devices)
             inodes = written.flatMap { inodes?.union($0).union(mapped) }
         }
     }
 
     /// Returns the inodes on `devices` that appear in `/proc/PID/maps`, whose lines look like `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
-    static func mapped(in maps: [UInt8], on devices: Set<String>) -> [UInt64] {
+    static func mappedInodes(in maps: [UInt8], on devices: Set<String>) -> [UInt64] {
         maps.split(separator: UInt8(ascii: "\n")).compactMap { line in
             let fields: [String] = line.split(separator: UInt8(ascii: " "), maxSplits: 5).map {
                 String(decoding: $0, as: UTF8.self)

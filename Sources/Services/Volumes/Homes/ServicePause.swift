@@ -5,7 +5,7 @@
 //   Each stop is a deployment order flagged as a pause. The flag outlives an interrupted command, so that rerunning the
 //   command resumes those services too, while services that a user has stopped stay stopped.
 //
-//   A move also sends `resumptions` to the home host, which submits them if the command is killed or disconnected. The
+//   A move also sends `resumptionOrders` to the home host, which submits them if the command is killed or disconnected. The
 //   home host discards them when it completes the last copy pass, because only then may another home be assigned.
 
 import HostClient
@@ -36,7 +36,7 @@ package struct ServicePause {
 
     /// The signed orders that end the pause. They are timestamped directly after the pause's orders, so any other change takes
     /// precedence.
-    var resumptions: [[UInt8]] { running.compactMap { hosts.key?.order($0, after: time) } }
+    var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.order($0, after: time) } }
 
     package func begin() throws {
         let entries: [DomainHosts.BatchEntry] = running.map { subject in

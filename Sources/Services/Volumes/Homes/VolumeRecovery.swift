@@ -37,7 +37,9 @@ package enum VolumeRecovery {
     }
 
     /// Returns the group that uses `volume`, or nil if there is none or its home host is unreachable.
-    package static func living(_ volume: String, _ paths: MeshPaths) throws -> (VolumeGroup, DomainHosts)? {
+    package static func groupWithLiveHome(_ volume: String, _ paths: MeshPaths) throws -> (
+        VolumeGroup, DomainHosts
+    )? {
         guard let hosts = DomainHosts.connectIfSynced(paths),
             let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }),
             try HostDuty.isAlive(group.home, hosts)
@@ -46,8 +48,8 @@ package enum VolumeRecovery {
     }
 
     /// Throws if a running service uses `volume`, because its content must not be replaced while in use.
-    package static func refuseRunning(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try living(volume, paths) else { return }
+    package static func requireNotRunning(_ volume: String, _ paths: MeshPaths) throws {
+        guard let (group, hosts) = try groupWithLiveHome(volume, paths) else { return }
         // Check only the services that use this volume, because the restore itself stops the project's other services.
         let part: VolumeGroup = group.part(with: volume)
         guard !part.members.allSatisfy(\.isStopped),
@@ -65,15 +67,17 @@ package enum VolumeRecovery {
         return users.filter { user in
             guard !user.isStopped, let home else { return true }
             return user.spec.volumes.contains { home.details.lineages?[$0]?.hold != nil }
-                && !VolumeGroup(members: [user]).claims(on: home).contains { $0.standing == .ready }
+                && !VolumeGroup(members: [user]).assignments(on: home).contains { $0.standing == .ready }
         }.map(\.spec.workload.description)
     }
 
     /// Refuses to restore a backup on a host where its services can't continue.
     ///
     /// - Parameter restored: all volumes that the command restores.
-    static func refuseOtherHome(_ volume: String, restoring restored: [String], _ paths: MeshPaths) throws {
-        guard let own = ImageHost.ownName(paths), let (group, hosts) = try living(volume, paths),
+    static func requireUsableOnThisHost(_ volume: String, restoring restored: [String], _ paths: MeshPaths)
+        throws
+    {
+        guard let own = ImageHost.ownName(paths), let (group, hosts) = try groupWithLiveHome(volume, paths),
             group.home != own
         else { return }
         let lacking: [String] = group.volumes.filter {
@@ -92,16 +96,18 @@ package enum VolumeRecovery {
     {
         guard hosts.mayOperate(group) else { return "this host has no operator key for it" }
         guard group.fixedMount == nil else { return "it has a local mount" }
-        return group.candidates(among: try hosts.allHosts()).contains(host)
+        return group.copyCandidates(among: try hosts.allHosts()).contains(host)
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
     /// Throws while the project is moving between hosts. A backup has the whole project's data, but only the services on one host
     /// would use it.
-    static func refuseChangingHome(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try living(volume, paths), hosts.mayOperate(group) else { return }
+    static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
+        guard let (group, hosts) = try groupWithLiveHome(volume, paths), hosts.mayOperate(group) else {
+            return
+        }
         let view: VolumeView = try hosts.volumeView()
-        let changing: [WorkloadSpec] = ProjectGroups.changingHome(
+        let changing: [WorkloadSpec] = ProjectGroups.specsWithDividedHome(
             among: try hosts.groups().filter { $0.namespace == group.namespace && view.isAlive($0.home) }
                 .flatMap(\.members).map(\.spec))
         guard view.hosts.isMajorityAlive, changing.contains(where: { $0.volumes.contains(volume) }) else {
@@ -141,7 +147,7 @@ package enum VolumeRecovery {
                 "\(group.title) can't leave \(group.home), and the copy is on \(copy.host)",
                 fix: "remove local: from its file, or restore a backup")
         }
-        try CommandError.withHostPrefix(group.home) { try reachHome(of: group, view, paths) }
+        try CommandError.withHostPrefix(group.home) { try requireHomeReachable(of: group, view, paths) }
         try CommandError.withHostPrefix(copy.host) {
             let link = try HostLink(to: copy.host, paths)
             try link.request(.prepare(volume: group.volumes[0]))
@@ -154,7 +160,7 @@ package enum VolumeRecovery {
     /// Makes the service use the volumes that this host has just restored, moving it here if possible.
     ///
     /// - Returns: messages for the user, and false if a reachable home host continues to use its own data.
-    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (
+    package static func activateRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {
         let own: String? = ImageHost.ownName(paths)
@@ -165,8 +171,8 @@ package enum VolumeRecovery {
         else {
             return ([], true)
         }
-        var lines: [String] = OriginDirectory.returnData(of: group, paths)
-        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else {
+        var lines: [String] = OriginDirectory.restoreOriginalPaths(of: group, paths)
+        guard let own, group.home != own, let (_, hosts) = try groupWithLiveHome(volume, paths) else {
             return (lines, true)
         }
         let view: VolumeView = try hosts.volumeView()
@@ -174,7 +180,7 @@ package enum VolumeRecovery {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
         if isWhole, try obstacle(toMoving: group, to: own, hosts) == nil,
-            (try? reachHome(of: group, view, paths)) != nil
+            (try? requireHomeReachable(of: group, view, paths)) != nil
         {
             try group.rehome(on: own, hosts)
             lines.append(
@@ -218,7 +224,9 @@ package enum VolumeRecovery {
 
     /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
     /// restarted the service.
-    private static func reachHome(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) throws {
+    private static func requireHomeReachable(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths)
+        throws
+    {
         guard group.home != view.list.host, view.status(of: group.home)?.details.copiesVolumes == true else {
             return
         }

@@ -38,11 +38,11 @@ package struct VolumeRestoration {
         }
         for pause in pauses { try pause.resume() }
         if let hosts = DomainHosts.connectIfSynced(directories.paths) {
-            try VolumeRecovery.awaitStatus(of: restored.map(\.volume.title), hosts)
+            try VolumeRecovery.awaitStatus(of: restored.map(\.volume.qualifiedName), hosts)
         }
     }
 
-    private mutating func note(_ volumes: [ManagedVolume], _ outcome: OutcomeText) {
+    private mutating func recordRestored(_ volumes: [ManagedVolume], _ outcome: OutcomeText) {
         restored += volumes.map { ($0, outcome) }
     }
 
@@ -53,7 +53,8 @@ package struct VolumeRestoration {
     {
         guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
         for volume in volumes {
-            let hosts: DomainHosts = try VolumeRecovery.living(volume, paths)?.1 ?? DomainHosts(own: runner)
+            let hosts: DomainHosts =
+                try VolumeRecovery.groupWithLiveHome(volume, paths)?.1 ?? DomainHosts(own: runner)
             guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else {
                 continue
             }
@@ -81,8 +82,8 @@ package struct VolumeRestoration {
     ) throws {
         let paths: MeshPaths = directories.paths
         let backups = try ProjectBackups(of: namespace, from: place, paths)
-        let chosen: [(volume: String, backup: BackupRules.Backup)] = backups.chosen(by: choice)
-        guard !chosen.isEmpty else { throw choice.failure(of: namespace) }
+        let chosen: [(volume: String, backup: BackupRules.Backup)] = backups.selectedBackups(by: choice)
+        guard !chosen.isEmpty else { throw choice.notFoundError(of: namespace) }
         let lacking: [String] = backups.volumesInUse.filter { volume in
             !chosen.contains { $0.backup.volumes.contains(volume) }
         }
@@ -97,14 +98,15 @@ package struct VolumeRestoration {
             )
         }
         for (volume, _) in chosen {
-            try VolumeRecovery.refuseChangingHome(volume, paths)
-            try VolumeRecovery.refuseOtherHome(volume, restoring: chosen.flatMap(\.backup.volumes), paths)
+            try VolumeRecovery.requireNoMoveInProgress(volume, paths)
+            try VolumeRecovery.requireUsableOnThisHost(
+                volume, restoring: chosen.flatMap(\.backup.volumes), paths)
         }
         for (volume, backup) in chosen {
             let (volumes, age) = try BackupRestore.restore(
                 ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
             ) { try pauseServices(of: chosen.map(\.volume), includesUsers: true, paths) }
-            note(volumes, VolumeRestoration.outcome(ofBackupAged: age))
+            recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
             isPartlyRestored = true
         }
         isPartlyRestored = false
@@ -113,7 +115,7 @@ package struct VolumeRestoration {
             finished.formUnion(
                 try VolumeGroup.localAndDomainGroups(paths).first { $0.volumes.contains(volume) }?.volumes
                     ?? [])
-            try putInEffect(ManagedVolume(volume, in: paths), isBackup: true, paths)
+            try activate(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
         try warnOfOtherVolumes(in: namespace, paths)
     }
@@ -123,10 +125,11 @@ package struct VolumeRestoration {
         return OutcomeText("restored from a backup (\(age) old)", json: "is as it was backed up \(age) ago")
     }
 
-    private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
-        let (lines, isUsed) = try VolumeRecovery.afterRestore(
-            of: volume.title, paths)
-        remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter {
+    private mutating func activate(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
+        let (lines, isUsed) = try VolumeRecovery.activateRestoredData(
+            of: volume.qualifiedName, paths)
+        remarks += (lines + (isBackup ? [try BackupRestore.startRestoredService(volume, paths)] : [])).filter
+        {
             !$0.isEmpty
         }
         // Only an unused backup is a failure. An archive may be restored for later use, before other volumes or before an apply
@@ -140,7 +143,7 @@ package struct VolumeRestoration {
             try VolumeGroup.localAndDomainGroups(paths).filter { $0.namespace == namespace }.flatMap(
                 \.dataVolumes)
         )
-        .subtracting(restored.map(\.volume.title))
+        .subtracting(restored.map(\.volume.qualifiedName))
         guard !others.isEmpty else { return }
         let binds: [String: String] = BindPaths(paths).all
         let names: [String] = others.sorted().map { title in binds[title].map { "\(title) (\($0))" } ?? title
@@ -160,7 +163,7 @@ package struct VolumeRestoration {
                 fix: "export them on its host: mesh volume backup \(title) FILE")
         }
         if source == .copy, title.contains("@") {
-            try useAside(ManagedVolume(title, in: paths), directories)
+            try restoreSetAsideVersion(ManagedVolume(title, in: paths), directories)
             return try warnOfOtherVolumes(in: parts[0], paths)
         }
         if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isDNSLabel(title) {
@@ -173,81 +176,88 @@ package struct VolumeRestoration {
                 "\"\(title)\" is not a valid volume name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
         let volume = ManagedVolume(title, in: paths)
-        if source == .copy, let (group, hosts) = try VolumeRecovery.living(volume.title, paths) {
-            try VolumeRecovery.refuseRunning(volume.title, paths)
-            try pauseServices(of: [volume.title], includesUsers: false, paths)
+        if source == .copy,
+            let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths)
+        {
+            try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths)
+            try pauseServices(of: [volume.qualifiedName], includesUsers: false, paths)
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
-            return note(
+            return recordRestored(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
                 OutcomeText(
                     "restored on \(host) from the copy of \(record.source) (\(record.ageText) old)",
                     json: "is as it was on \(record.source) \(record.ageText) ago, and \(host) is its home"))
         }
-        try volume.refuseRunning(directories)
+        try volume.requireNotRunning(directories)
         switch source {
         case .copy:
-            try useOwnCopy(of: volume, paths)
-            try putInEffect(volume, isBackup: false, paths)
+            try restoreFromLocalCopy(of: volume, paths)
+            try activate(volume, isBackup: false, paths)
         case .backup(let place, let choice):
-            try VolumeRecovery.refuseChangingHome(volume.title, paths)
+            try VolumeRecovery.requireNoMoveInProgress(volume.qualifiedName, paths)
             let (volumes, age) = try BackupRestore.restore(
                 volume, from: place, choice, stopsAll: false, directories
             ) {
-                try pauseServices(of: [volume.title], includesUsers: false, paths)
+                try pauseServices(of: [volume.qualifiedName], includesUsers: false, paths)
             }
-            note(volumes, VolumeRestoration.outcome(ofBackupAged: age))
-            try putInEffect(volume, isBackup: true, paths)
+            recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
+            try activate(volume, isBackup: true, paths)
         case .file(let file):
             try ArchiveRestore.restore(volume, from: file, paths)
-            note([volume], OutcomeText("restored from \(file)", json: "is as \(file) has it"))
-            try putInEffect(volume, isBackup: false, paths)
+            recordRestored([volume], OutcomeText("restored from \(file)", json: "is as \(file) has it"))
+            try activate(volume, isBackup: false, paths)
             try warnOfOtherVolumes(in: volume.namespace, paths)
         }
     }
 
-    private mutating func useAside(_ aside: ManagedVolume, _ directories: MeshDirectories) throws {
+    private mutating func restoreSetAsideVersion(_ aside: ManagedVolume, _ directories: MeshDirectories)
+        throws
+    {
         let paths: MeshPaths = directories.paths
-        let volume: ManagedVolume = aside.original(paths)
-        note(
+        let volume: ManagedVolume = aside.originalVolume(paths)
+        recordRestored(
             [volume],
             OutcomeText(
                 "restored from \(aside.name); the previous contents were set aside under another name",
                 json: "is as \(aside.name) had it, and its former content is set aside"))
-        guard let (group, hosts) = try VolumeRecovery.living(volume.title, paths) else {
-            try volume.refuseRunning(directories)
+        guard let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths) else {
+            try volume.requireNotRunning(directories)
             try aside.replaceOriginal(paths)
-            return try putInEffect(volume, isBackup: false, paths)
+            return try activate(volume, isBackup: false, paths)
         }
         // Reject the version only if another host is known to have it, because a version that was just set aside isn't in any
         // status yet.
         let owners: [String] = try hosts.allHosts().map(\.hostStatus).filter {
-            $0.volumes.contains(aside.title)
+            $0.volumes.contains(aside.qualifiedName)
         }
         .map(\.host)
         if let owner = owners.first, !owners.contains(group.home) {
             throw CommandError(
-                "\(aside.title) is on \(owner), and \(group.title) on \(group.home)",
-                fix: "move them to one host first: mesh volume move \(volume.title) \(owner)")
+                "\(aside.qualifiedName) is on \(owner), and \(group.title) on \(group.home)",
+                fix: "move them to one host first: mesh volume move \(volume.qualifiedName) \(owner)")
         }
-        guard try !owners.isEmpty || HostInventory.ask(group.home, paths).volumes.contains(aside.title) else {
-            throw CommandError("there is no volume \"\(aside.title)\"", fix: "see mesh volume list")
+        guard
+            try !owners.isEmpty
+                || HostInventory.fetchInventory(group.home, paths).volumes.contains(aside.qualifiedName)
+        else {
+            throw CommandError("there is no volume \"\(aside.qualifiedName)\"", fix: "see mesh volume list")
         }
         var move = try GroupMove(group, to: group.home, hosts)
-        move.aside = aside.title
-        _ = try move.carryOut(returns: true)
+        move.aside = aside.qualifiedName
+        _ = try move.perform(returns: true)
     }
 
-    private mutating func useOwnCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
-        guard var record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
+    private mutating func restoreFromLocalCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
+        guard var record = VolumeRecords(paths: paths).copies(of: [volume.qualifiedName]).first else {
             throw CommandError(
-                "this host has no copy of \(volume.title)",
+                "this host has no copy of \(volume.qualifiedName)",
                 fix: "specify an archive created by mesh volume backup",
                 exitCode: 64)
         }
         // Assign new lineage ids, to distinguish a user's explicit restore from an interrupted takeover.
         record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
-        try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
-        note(
+        try StoredVolumeCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
+        recordRestored(
             record.volumes.map { ManagedVolume($0, in: paths) },
             OutcomeText(
                 "restored from the copy of \(record.source) (\(record.ageText) old)",

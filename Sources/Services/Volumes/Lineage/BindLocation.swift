@@ -13,7 +13,7 @@ struct BindLocation {
     private let record: String
 
     init(_ volume: ManagedVolume, _ paths: MeshPaths) {
-        record = LineageRecords(paths: paths).parentLink(of: volume.title)
+        record = LineageRecords(paths: paths).parentLink(of: volume.qualifiedName)
     }
 
     private var recordedParent: String? { ManagedVolume.target(ofLink: record) }
@@ -28,7 +28,7 @@ struct BindLocation {
 
     /// Records the resolved parent directory of `path`. A failure is harmless, because without the record a moved bind mount is
     /// merely blocked.
-    func note(_ path: String) {
+    func recordParent(_ path: String) {
         let parent: String = BindLocation.parent(of: path)
         guard recordedParent != parent else { return }
         unlink(record)

@@ -16,7 +16,7 @@ package enum HostInventory {
     private static let freshSeconds = 15
 
     /// Returns a `HostStatus` that contains only this host's volumes and their records.
-    static func own(_ paths: MeshPaths) -> HostStatus {
+    static func localInventory(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageHost.ownName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
         status.details.lineages = LineageRecords(paths: paths).all
@@ -28,23 +28,26 @@ package enum HostInventory {
         }
         status.volumes = Set(
             ManagedVolume.all(in: paths).filter { !$0.name.contains("@") && FileStatus($0.directory) != nil }
-                .map(\.title))
+                .map(\.qualifiedName))
         return status
     }
 
     /// Returns the inventory to send to another host. Re-examines each directory first, because it may have changed and that host
     /// may delete data based on the result.
-    package static func answer(_ paths: MeshPaths) -> HostStatus {
-        var status: HostStatus = own(paths)
+    package static func verifiedInventory(_ paths: MeshPaths) -> HostStatus {
+        var status: HostStatus = localInventory(paths)
         status.volumes.formUnion(
-            ManagedVolume.all(in: paths).map(\.title).filter { ManagedVolume.advice(onAside: $0) != nil })
+            ManagedVolume.all(in: paths).map(\.qualifiedName).filter {
+                ManagedVolume.advice(onAside: $0) != nil
+            })
         let records = LineageRecords(paths: paths)
         for volume in (status.details.lineages ?? [:]).keys {
             status.details.lineages?[volume] = records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return nil }
                 guard record.hold == nil else { return record }
                 var gate = VolumeGate(
-                    sighting: (try? MarkerAttribute.sighting(of: ManagedVolume(volume, in: paths).directory))
+                    sighting: (try? MarkerAttribute.observedState(
+                        of: ManagedVolume(volume, in: paths).directory))
                         ?? nil)
                 gate.isInUse = !VolumeWriters(of: [volume], in: paths).launches.isEmpty
                 record.hold = gate.examine(record, nonce: 0).hold
@@ -56,13 +59,13 @@ package enum HostInventory {
 
     /// Returns the lineages (version histories) of the volumes that exist on `host` and aren't blocked.
     static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: Lineage] {
-        let status: HostStatus = try ask(host, paths)
+        let status: HostStatus = try fetchInventory(host, paths)
         return (status.details.lineages ?? [:]).filter {
             $0.value.hold == nil && status.volumes.contains($0.key)
         }.compactMapValues(\.lineage)
     }
 
-    static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
+    static func fetchInventory(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
         let link = try HostLink(to: host, paths)
         try link.send(.inventory)
         guard
@@ -76,7 +79,7 @@ package enum HostInventory {
     /// Returns the inventories of the hosts that respond in time, keyed by host name.
     ///
     /// - Parameter holders: the hosts to retry until the timeout, or all hosts if empty. Other hosts are queried once.
-    static func answers(of statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
+    static func inventories(of statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
         -> [String: HostStatus]
     {
         let directory: String = paths.runtime + "/inventories"
@@ -91,7 +94,7 @@ package enum HostInventory {
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
             return WorkerProcess.start(SIGKILL) {
                 close(lock)
-                return store(
+                return fetchAndCache(
                     host, in: directory, until: holders.contains(host) || holders.isEmpty ? deadline : 0,
                     paths) ? 0 : 1
             }
@@ -114,7 +117,7 @@ package enum HostInventory {
 
     /// Records that the first service is starting on an adopted or restored volume. The volume's other services then also skip
     /// waiting for inventories, which a lost home host would never send.
-    static func noteChoice(of volume: String, _ paths: MeshPaths) {
+    static func recordExplicitChoice(of volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
         // Ignore errors, because without this file the other services only start later.
         try? FileBytes.replace(choiceFile(of: volume, paths), with: [], isDurable: false)
@@ -124,7 +127,7 @@ package enum HostInventory {
         isFresh(choiceFile(of: volume, paths))
     }
 
-    /// Returns the path of the file that `noteChoice` writes. Its name contains `@`, so that it can't collide with a host's name.
+    /// Returns the path of the file that `recordExplicitChoice` writes. Its name contains `@`, so that it can't collide with a host's name.
     private static func choiceFile(of volume: String, _ paths: MeshPaths) -> String {
         paths.runtime + "/inventories/" + volume.split(separator: "/").joined(separator: "@")
     }
@@ -133,11 +136,13 @@ package enum HostInventory {
         FileStatus(path).map { abs(WallTime.currentSeconds() - $0.modified) <= freshSeconds } ?? false
     }
 
-    private static func store(_ host: String, in directory: String, until deadline: Int, _ paths: MeshPaths)
+    private static func fetchAndCache(
+        _ host: String, in directory: String, until deadline: Int, _ paths: MeshPaths
+    )
         -> Bool
     {
         repeat {
-            if let status = try? ask(host, paths) {
+            if let status = try? fetchInventory(host, paths) {
                 return
                     (try? FileBytes.replace("\(directory)/\(host)", with: status.encoded(), isDurable: false))
                     != nil

@@ -23,22 +23,22 @@ package enum MarkerAttribute {
 
     /// Inspects the directory's marker, emptiness and mounts. Returns nil if `path` doesn't exist. A single file has no marker,
     /// because editors replace files.
-    static func sighting(of path: String) throws(CommandError) -> VolumeGate.Sighting? {
+    static func observedState(of path: String) throws(CommandError) -> VolumeGate.DirectoryState? {
         guard let status = FileStatus(path) else {
             guard errno != ENOENT, errno != ENOTDIR else { return nil }
             throw CommandError(
                 "cannot read \(path): \(errorText(errno))", fix: "check its disk and its permissions")
         }
-        guard status.isDirectory else { return VolumeGate.Sighting(marker: nil, isEmpty: false) }
+        guard status.isDirectory else { return VolumeGate.DirectoryState(marker: nil, isEmpty: false) }
         var found: (marker: [UInt8], isEmpty: Bool)? = read(path)
         if found == nil, errno != EACCES {
             throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check its disk")
         }
-        if found == nil, let output = try inside([path]) {
+        if found == nil, let output = try runInUserNamespace([path]) {
             found = (Array(output.dropFirst()), output.first == 1)
         }
         // Treat a directory that is still unreadable, because another user of the host owns it, as non-empty.
-        var sighting = VolumeGate.Sighting(
+        var sighting = VolumeGate.DirectoryState(
             marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
         // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
@@ -51,7 +51,9 @@ package enum MarkerAttribute {
     /// Returns nil if the path is not a directory or has no marker.
     static func marker(of path: String) -> VolumeMarker? {
         var value: [UInt8]? = read(path)?.marker
-        if value == nil, errno == EACCES { value = (try? inside([path])).map { Array($0.dropFirst()) } }
+        if value == nil, errno == EACCES {
+            value = (try? runInUserNamespace([path])).map { Array($0.dropFirst()) }
+        }
         return value.flatMap { try? VolumeMarker(canonical: $0) }
     }
 
@@ -59,10 +61,11 @@ package enum MarkerAttribute {
     static func write(_ marker: VolumeMarker, at path: String) -> Bool {
         guard FileStatus(path)?.isDirectory == true else { return false }
         if set(marker.encoded(), at: path) { return true }
-        return (errno == EACCES || errno == EPERM) && (try? inside([path, marker.encoded().hex])) != nil
+        return (errno == EACCES || errno == EPERM)
+            && (try? runInUserNamespace([path, marker.encoded().hex])) != nil
     }
 
-    private static func inside(_ words: [String]) throws(CommandError) -> [UInt8]? {
+    private static func runInUserNamespace(_ words: [String]) throws(CommandError) -> [UInt8]? {
         guard geteuid() != 0 else { return nil }
         let run = try UserNamespaceRun.run([try ProgramSearch.requireMeshProgram(), subcommand] + words)
         return run.hasSucceeded ? run.output : nil

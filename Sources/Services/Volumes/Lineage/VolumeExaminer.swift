@@ -20,7 +20,7 @@ package struct VolumeExaminer {
     private let epoch: UInt64
 
     private var volumes: [String] { Set(requests.flatMap(\.volumes)).sorted() }
-    private var isAlone: Bool { requests[0].home.isEmpty }
+    private var isStandaloneHost: Bool { requests[0].home.isEmpty }
 
     package init(_ group: VolumeGroup, _ paths: MeshPaths) {
         self.init(group.members.map { VolumeExamination($0.spec) }, paths)
@@ -53,8 +53,10 @@ package struct VolumeExaminer {
         do {
             switch occasion {
             case .start, .firstStart:
-                if !examiner.admit(isFirst: occasion == .firstStart) { return VolumeExamination.heldCode }
-            case .use: examiner.noteUse()
+                if !examiner.admitsStart(isFirst: occasion == .firstStart) {
+                    return VolumeExamination.heldCode
+                }
+            case .use: examiner.recordUse()
             case .removal: try ImageVolumes.release(request, paths)
             }
         } catch {
@@ -64,28 +66,28 @@ package struct VolumeExaminer {
         return 0
     }
 
-    private func admit(isFirst: Bool) -> Bool {
-        let heard: [HostStatus]? = isAlone ? [] : statuses()
+    private func admitsStart(isFirst: Bool) -> Bool {
+        let heard: [HostStatus]? = isStandaloneHost ? [] : otherHostStatuses()
         // Without the other hosts' statuses, accept only volumes that have a lineage record, because only those are known to
         // belong here.
         guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
             return false
         }
-        guard isAlone || mayCreateVolumes else { return false }
+        guard isStandaloneHost || mayCreateVolumes else { return false }
         var hosts: [HostStatus] = heard ?? []
         let settled: [Lineage] = volumes.compactMap(unconfirmedLineage)
         let holders = Set(settled.flatMap(\.history.keys))
         // On the first start, query the other hosts directly, because the stored statuses may be as outdated as this host's disk.
-        if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
-            let answers: [String: HostStatus] = HostInventory.answers(
+        if isFirst, !isStandaloneHost, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
+            let answers: [String: HostStatus] = HostInventory.inventories(
                 of: hosts, holders: holders, own: own, paths)
             // Newer statuses may have arrived during that wait.
-            hosts = (statuses() ?? hosts).map { answers[$0.host] ?? $0 }
+            hosts = (otherHostStatuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
         // Refuse to start if the volumes were handed over, because each service has its own order, and this order may be stale
         // while the rest of the group has moved.
-        return isAlone
+        return isStandaloneHost
             || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.isHandedOver(volumes, after: epoch)
                 != true
     }
@@ -111,7 +113,7 @@ package struct VolumeExaminer {
 
     /// Updates the records of volumes that a program is using or has used. Ignores the order's epoch, because the order may name
     /// another home host by now.
-    private func noteUse() {
+    private func recordUse() {
         for volume in volumes {
             // If no program is running, skip a volume that was removed (no record), replaced by an explicit choice, or blocked.
             guard
@@ -128,13 +130,13 @@ package struct VolumeExaminer {
     /// order's.
     package func verify(_ group: VolumeGroup) throws {
         let holds = examine(
-            among: isAlone ? [] : statuses() ?? [], epoch: epoch, prepares: false)
+            among: isStandaloneHost ? [] : otherHostStatuses() ?? [], epoch: epoch, prepares: false)
         if let volume = holds.keys.min() {
             throw CommandError(
                 "the directory of \(volume) does not hold the data that \(group.title) last used",
                 fix: isInUse(volume) ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
         }
-        guard !isAlone else { return }
+        guard !isStandaloneHost else { return }
         let stored = VolumeRecords(paths: paths)
         for volume in group.volumes where FileStatus(ManagedVolume(volume, in: paths).directory) != nil {
             guard stored.record(of: volume).map({ $0.epoch < epoch }) ?? true else { continue }
@@ -149,7 +151,8 @@ package struct VolumeExaminer {
             try records.withLock(volume) {
                 let stored: LineageRecord? = records.record(of: volume)
                 let origin: String? = acceptance == .empty ? nil : self.origin(of: managed, stored)
-                let gate = VolumeGate(sighting: try MarkerAttribute.sighting(of: origin ?? managed.directory))
+                let gate = VolumeGate(
+                    sighting: try MarkerAttribute.observedState(of: origin ?? managed.directory))
                 var record: LineageRecord = gate.accept(
                     stored, over: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
                     nonce: .random(in: 0 ... .max))
@@ -162,7 +165,7 @@ package struct VolumeExaminer {
 
     /// Returns the highest epoch of `volume` in this host's records, the deployment orders and the other hosts' statuses.
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
-        let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.own(paths)])
+        let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.localInventory(paths)])
         guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView() else {
             return stored
         }
@@ -178,7 +181,7 @@ package struct VolumeExaminer {
         !VolumeWriters(of: [volume], in: paths).launches.isEmpty
     }
 
-    private func statuses() -> [HostStatus]? {
+    private func otherHostStatuses() -> [HostStatus]? {
         (try? DomainHosts.connectIfSynced(paths)?.allHosts())?.map(\.hostStatus).filter { $0.host != own }
     }
 
@@ -186,7 +189,7 @@ package struct VolumeExaminer {
         LineageRecord.StartBlocker]
     {
         var holds: [String: LineageRecord.StartBlocker] = [:]
-        let all: [HostStatus] = isAlone ? [] : hosts + [HostInventory.own(paths)]
+        let all: [HostStatus] = isStandaloneHost ? [] : hosts + [HostInventory.localInventory(paths)]
         for volume in volumes {
             holds[volume] = examine(
                 volume, among: all, isInUse: isInUse(volume), epoch: epoch, prepares: prepares)
@@ -210,17 +213,17 @@ package struct VolumeExaminer {
                 if stored?.isMade != true { try adoptImageVolume(managed, isInUse: isInUse) }
                 let origin: String? = origin(of: managed, stored)
                 var gate = try gate(of: managed, at: origin, stored)
-                gate.others = VolumeInstance.all(of: volume, on: hosts, besides: own)
+                gate.others = VolumeReplica.all(of: volume, on: hosts, besides: own)
                 gate.isInUse = isInUse
                 gate.epoch = epoch
                 record = gate.examine(stored, nonce: .random(in: 0 ... .max))
-                if let origin, isIntended(record, of: managed, at: origin, gate, prepares: prepares) {
+                if let origin, isDeliberateChange(record, of: managed, at: origin, gate, prepares: prepares) {
                     let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
                     let accepted: LineageRecord = gate.accept(
                         stored, over: highest, nonce: .random(in: 0 ... .max))
                     record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
                 }
-                if let origin, var held = stored, isStandIn(at: origin, for: held, gate) {
+                if let origin, var held = stored, isUnexpectedNewDirectory(at: origin, for: held, gate) {
                     held.hold = LineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
                     record = held
                 }
@@ -228,7 +231,7 @@ package struct VolumeExaminer {
                 // Remove the directory's listing before the program starts, so that its writes are never mistaken for the user's edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
-                    try settle(managed, &record, origin: origin, isThere: gate.sighting != nil)
+                    try setUpDirectory(managed, &record, origin: origin, isThere: gate.sighting != nil)
                 }
             } catch {
                 AgentLog.write("\(volume): \(CommandError(error))")
@@ -238,7 +241,7 @@ package struct VolumeExaminer {
             // Don't record a block while a program is using the directory. The check at its next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
-                HostInventory.noteChoice(of: volume, paths)
+                HostInventory.recordExplicitChoice(of: volume, paths)
             }
             // Ignore write errors, so that a full disk doesn't prevent a service from starting.
             if record != stored { try? records.write(record, of: volume) }
@@ -247,14 +250,16 @@ package struct VolumeExaminer {
     }
 
     /// Returns whether a new directory has appeared for a bind mount that was missing and had no lineage record, as on a restored host.
-    private func isStandIn(at origin: String, for stored: LineageRecord, _ gate: VolumeGate) -> Bool {
+    private func isUnexpectedNewDirectory(at origin: String, for stored: LineageRecord, _ gate: VolumeGate)
+        -> Bool
+    {
         stored.lineage == nil && stored.hold != nil && gate.wasHere && gate.sighting?.marker == nil
             && FileStatus(origin)?.isDirectory == true
     }
 
     /// Returns whether a bind mount is blocked only because the user deliberately changed its directory, by moving the path or
     /// with `git checkout`.
-    private func isIntended(
+    private func isDeliberateChange(
         _ record: LineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
         prepares: Bool
     ) -> Bool {
@@ -263,7 +268,8 @@ package struct VolumeExaminer {
         {
             return true
         }
-        return reason == .foreign && gate.sighting?.marker == nil && GitCheckout.hasMade(origin)
+        return reason == .foreign && gate.sighting?.marker == nil
+            && GitCheckout.containsOnlyTrackedFiles(origin)
     }
 
     private func mount(of volume: ManagedVolume) -> Mount? {
@@ -273,23 +279,26 @@ package struct VolumeExaminer {
     private func gate(of volume: ManagedVolume, at origin: String?, _ stored: LineageRecord?) throws
         -> VolumeGate
     {
-        var gate = VolumeGate(sighting: try MarkerAttribute.sighting(of: origin ?? volume.directory))
+        var gate = VolumeGate(sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
         let first: Mount.Origin? = mount(of: volume)?.origin
         gate.wasHere =
-            VolumeRecords(paths: paths).record(of: volume.title).map { !isAlone || $0.backups.time > 0 }
+            VolumeRecords(paths: paths).record(of: volume.qualifiedName).map {
+                !isStandaloneHost || $0.backups.time > 0
+            }
             == true
             || origin == nil && FileStatus(volume.directory, followsLink: false) != nil
-            || !isAlone && first != nil && first?.host != own
+            || !isStandaloneHost && first != nil && first?.host != own
         let machine: UInt64? = FileBytes.text(paths.machineIDFile).flatMap { UInt64($0) }
         gate.isOtherMachine =
-            !isAlone && requests.contains { $0.homeMachine != 0 && $0.homeMachine != machine }
+            !isStandaloneHost && requests.contains { $0.homeMachine != 0 && $0.homeMachine != machine }
         return gate
     }
 
     /// Returns the user's directory to which the volume is to be linked, or nil if the volume uses its own directory.
     private func origin(of volume: ManagedVolume, _ stored: LineageRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
-        guard let origin = mount(of: volume)?.origin, isAlone || origin.host == own, entry?.isLink != false,
+        guard let origin = mount(of: volume)?.origin, isStandaloneHost || origin.host == own,
+            entry?.isLink != false,
             stored?.lineage == nil || stored?.location.isEmpty == false,
             !origin.isOptional || entry != nil || FileStatus(origin.path) != nil
         else { return nil }
@@ -307,13 +316,13 @@ package struct VolumeExaminer {
     }
 
     /// Sets up the directory, link and marker of a volume that has passed the examination.
-    private func settle(
+    private func setUpDirectory(
         _ volume: ManagedVolume, _ record: inout LineageRecord, origin: String?, isThere: Bool
     ) throws {
         if let origin {
             try OriginDirectory.link(volume, to: origin, paths)
             record.location = origin
-            BindLocation(volume, paths).note(origin)
+            BindLocation(volume, paths).recordParent(origin)
         }
         // Create the directory only for a bind mount, because the launcher populates any other new volume from the image.
         if !isThere, mount(of: volume)?.path != nil {

@@ -15,9 +15,9 @@ package struct BindPaths {
 
     package init(_ paths: MeshPaths) {
         for (volume, listing) in FileListing.all(paths) { all[volume] = listing.directory }
-        for volume in ManagedVolume.all(in: paths) where volume.isUsersDirectory && !volume.name.contains("@")
+        for volume in ManagedVolume.all(in: paths) where volume.isBindMountLink && !volume.name.contains("@")
         {
-            all[volume.title] = volume.linkTarget
+            all[volume.qualifiedName] = volume.linkTarget
         }
         for spec in StoredOrders.specs(in: paths).values {
             for mount in spec.mounts where mount.role == .data {
@@ -31,7 +31,7 @@ package struct BindPaths {
     package static func isPath(_ text: String) -> Bool { ["/", "./", "../"].contains(where: text.hasPrefix) }
 
     /// Returns `path` in the form `./…` if it is inside the current directory, and otherwise unchanged.
-    package static func spelling(_ path: String) -> String {
+    package static func displayPath(_ path: String) -> String {
         let current: String = FilePath.resolved(".")
         return current != "/" && path.hasPrefix(current + "/") ? "." + path.dropFirst(current.count) : path
     }

@@ -48,7 +48,7 @@ package enum ImageVolumes {
             .flatMap(\.volumes)
         for mount in request.mounts where mount.source == .image {
             let volume = ManagedVolume("\(request.workload.namespace)/\(mount.volume)", in: paths)
-            guard !others.contains(volume.title) else { continue }
+            guard !others.contains(volume.qualifiedName) else { continue }
             // Delete the directory if it is empty, so that nothing is set aside.
             rmdir(volume.directory)
             try volume.setAside(paths)

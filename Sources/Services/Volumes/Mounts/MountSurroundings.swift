@@ -13,7 +13,7 @@ extension MountRoles.Surroundings {
         self.init()
         stateDirectory = paths.state
         host = ImageHost.ownName(paths) ?? ""
-        storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.title))
+        storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
         var bindPaths: BindPaths?
         bindDirectory = { title in
             bindPaths = bindPaths ?? BindPaths(paths)
@@ -32,7 +32,7 @@ extension MountRoles.Surroundings {
             let type: mode_t = status.st_mode & S_IFMT
             return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
         }
-        obstacleToTravel = FileArchive.obstacle(in:)
+        obstacleToTravel = FileArchive.archivingProblem(in:)
         binds = WritableBinds { path in
             var target = [CChar](repeating: 0, count: Int(PATH_MAX))
             let count: Int = readlink(path, &target, target.count)

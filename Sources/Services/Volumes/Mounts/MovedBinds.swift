@@ -10,7 +10,7 @@ package enum MovedBinds {
     /// Returns a line for each unused bind mount directory.
     ///
     /// - Parameter names: the workloads to report on, or nil for all.
-    package static func lines(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
+    package static func unusedDirectoryMessages(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
         guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
             let groups = try? hosts.groups()
         else { return [] }

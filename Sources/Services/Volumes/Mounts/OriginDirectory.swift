@@ -36,7 +36,7 @@ package enum OriginDirectory {
     /// Moves the data of the group's bind mounts that originated on this host back to their original paths.
     ///
     /// - Returns: a message for each bind mount.
-    package static func returnData(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
+    package static func restoreOriginalPaths(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
         let own: String? = ImageHost.ownName(paths)
         var origins: [String: String] = [:]
         for mount in group.mounts
@@ -45,7 +45,7 @@ package enum OriginDirectory {
         }
         return origins.sorted { $0.key < $1.key }.compactMap { title, path in
             let volume = ManagedVolume(title, in: paths)
-            do { return try put(volume, at: path, paths) } catch {
+            do { return try moveVolume(volume, at: path, paths) } catch {
                 return "the data of \(path) stays in \(volume.directory): \(CommandError(error).what)"
             }
         }
@@ -54,21 +54,24 @@ package enum OriginDirectory {
     /// Moves an unused volume's data to `path`, and renames any directory that is already there.
     ///
     /// - Returns: a message for the user, or nil if the volume is missing or is already a link.
-    package static func put(_ volume: ManagedVolume, at path: String, _ paths: MeshPaths) throws -> String? {
+    package static func moveVolume(_ volume: ManagedVolume, at path: String, _ paths: MeshPaths) throws
+        -> String?
+    {
         guard FileStatus(volume.directory, followsLink: false)?.isLink == false else { return nil }
-        guard VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty else {
+        guard VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true).launches.isEmpty else {
             throw CommandError("the volume is in use by a program", fix: "stop the program first")
         }
         // Resolve symbolic links, because the user may have linked the path to a larger disk.
         let real: String = FilePath.resolved(path)
-        var stale = "\(real).mesh-\(ManagedVolume.stamp)"
+        var stale = "\(real).mesh-\(ManagedVolume.timestamp)"
         while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
             stale += "+"
         }
         var undelivered: String = ""
         if let own = ImageHost.ownName(paths),
             let user = try? WorkloadName(namespace: volume.namespace, name: "service"),
-            case let bind = MovedBind(volume: volume.title, directory: path, home: own, workload: user),
+            case let bind = RelocatedBindMount(
+                volume: volume.qualifiedName, directory: path, home: own, workload: user),
             case let edits = BindEdits(bind, paths), case let found = edits.preview(), !found.isFirst,
             (try? edits.deliver()) == nil
         {
@@ -76,25 +79,25 @@ package enum OriginDirectory {
                 "; your edits of \(bind.paths(of: found.files)) were not applied, and are only in that directory"
         }
         let records = LineageRecords(paths: paths)
-        try records.withLock(volume.title) {
+        try records.withLock(volume.qualifiedName) {
             let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory, real, stale])
             guard run.hasSucceeded else {
                 throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
             }
             try link(volume, to: path, paths)
-            FileListing.remove(for: volume.title, paths)
-            var record: LineageRecord = records.record(of: volume.title) ?? LineageRecord()
+            FileListing.remove(for: volume.qualifiedName, paths)
+            var record: LineageRecord = records.record(of: volume.qualifiedName) ?? LineageRecord()
             record.location = path
             // Rewrite the marker, because a move to another file system may have dropped it.
             record.marked = nil
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: path) {
                 record.marked = marker.point
             }
-            try records.write(record, of: volume.title)
+            try records.write(record, of: volume.qualifiedName)
         }
         guard FileStatus(stale, followsLink: false) != nil else { return "the data is at \(path) again" }
         for aside in ManagedVolume.all(in: paths)
-        where aside.title.hasPrefix(volume.title + "@") && aside.linkTarget == path {
+        where aside.qualifiedName.hasPrefix(volume.qualifiedName + "@") && aside.linkTarget == path {
             try? link(aside, to: stale, paths)
         }
         return "the data is at \(path) again; the previous directory was renamed to \(stale)" + undelivered

@@ -55,7 +55,7 @@ package enum PinnedOrders {
     }
 
     /// Returns a function that pins a spec. Reads the domain's state only once, for use with all its orders.
-    static func pinning(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
+    static func makePinningFunction(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [ViewedHost] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths
         var surroundings = MountRoles.Surroundings(hosts.filter(\.isAlive).map(\.hostStatus), paths)
@@ -68,8 +68,9 @@ package enum PinnedOrders {
     }
 
     /// For `mesh upgrade`: a line for each service that is about to be pinned.
-    package static func notes(_ paths: MeshPaths) -> [String] {
-        guard let domain = DomainHosts.connectIfSynced(paths), let pin = try? pinning(domain) else {
+    package static func upgradeNotes(_ paths: MeshPaths) -> [String] {
+        guard let domain = DomainHosts.connectIfSynced(paths), let pin = try? makePinningFunction(domain)
+        else {
             return []
         }
         return StoredOrders.specs(in: paths).values.filter(\.mounts.isEmpty).map(pin).compactMap { spec in

@@ -29,47 +29,48 @@ package struct LogSender {
     }
 
     /// The process of the PostgreSQL server that writes to a group's volumes.
-    package static func server(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
-        let first: pid_t? = VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)
-        return first == nil || group.hasSeveralParts && database(in: group, paths) == nil ? nil : first
+    package static func serverProcess(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
+        let first: pid_t? = VolumeWriters(of: group.volumes, in: paths).processes().first(
+            where: isPostgresProcess)
+        return first == nil || group.hasSeveralParts && databasePart(in: group, paths) == nil ? nil : first
     }
 
     /// Returns the part of `group` that runs PostgreSQL. Returns nil unless exactly one part does, because a copy follows only one log.
-    private static func database(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
+    private static func databasePart(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
         let found: [VolumeGroup] = group.parts.filter {
-            VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isServer)
+            VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isPostgresProcess)
         }
         return found.count == 1 ? found[0] : nil
     }
 
-    private static func isServer(_ process: pid_t) -> Bool {
+    private static func isPostgresProcess(_ process: pid_t) -> Bool {
         let name = (try? FileContent.read("/proc/\(process)/comm", atMost: 32)) ?? []
         return ["postgres\n", "postmaster\n"].contains { name.elementsEqual($0.utf8) }
     }
 
     /// Streams the log. A failure is stored in the volumes' records until the next snapshot is copied.
     package func run() throws {
-        do { try CommandError.withHostPrefix(host, follow) } catch {
-            guard LogSender.isServer(server) else { return }
-            CopySender.note("cannot send PostgreSQL's log to \(error)", group, paths)
+        do { try CommandError.withHostPrefix(host, streamLog) } catch {
+            guard LogSender.isPostgresProcess(server) else { return }
+            CopySender.recordCopyProblem("cannot send PostgreSQL's log to \(error)", group, paths)
             throw error
         }
     }
 
-    private func follow() throws {
-        guard let part = LogSender.database(in: group, paths) else { return }
+    private func streamLog() throws {
+        guard let part = LogSender.databasePart(in: group, paths) else { return }
         let worker = try SnapshotWorker(
             ["log"] + part.volumes.map { ManagedVolume($0, in: paths).directory })
-        guard let (_, view) = try current() else { return }
+        guard let (_, view) = try currentStateIfNeeded() else { return }
         let hasLineages: Bool = view.status(of: host)?.details.lineages != nil
         let link = try HostLink(to: host, paths)
         try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
-        var points: VolumePoints?
+        var points: OutgoingLineages?
         var checksAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.checkMilliseconds
         var snapshotAt = 0
         var rest = UInt32(0)
         var former = [[UInt8]]()
-        while LogSender.isServer(server) {
+        while LogSender.isPostgresProcess(server) {
             let position = try link.receiveBytesResponse(within: HostLink.silenceSeconds)
             points?.confirm(by: host)
             points = nil
@@ -80,7 +81,7 @@ package struct LogSender {
             let needsSnapshot =
                 batch.outcome == .gap && MonotonicTime.millisecondsExcludingSuspend() >= snapshotAt
             if needsSnapshot || MonotonicTime.millisecondsExcludingSuspend() >= checksAt {
-                guard let (group, view) = try current() else { return }
+                guard let (group, view) = try currentStateIfNeeded() else { return }
                 checksAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.checkMilliseconds
                 if needsSnapshot {
                     // Ignore errors, because `renew` records its own failure.
@@ -90,7 +91,7 @@ package struct LogSender {
             }
             let isIdle = batch.pages == former && batch.outcome != .gap
             if hasLineages, !isIdle, !batch.pages.isEmpty {
-                points = VolumePoints(of: part.dataVolumes, paths)
+                points = OutgoingLineages(of: part.dataVolumes, paths)
             }
             let lineages: [String: Lineage] = try points?.offer(to: host, marks: false) ?? [:]
             try link.send(bytes)
@@ -103,14 +104,15 @@ package struct LogSender {
     }
 
     /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
-    private func current() throws -> (VolumeGroup, VolumeView)? {
+    private func currentStateIfNeeded() throws -> (VolumeGroup, VolumeView)? {
         guard let domain = DomainHosts.connectIfSynced(paths),
             let now = try domain.groups().first(where: {
                 $0.volumes == group.volumes && $0.home == group.home
             }), now.epoch == group.epoch
         else { return nil }
         let view: VolumeView = try domain.volumeView()
-        return now.logHolders(among: view.hosts).contains(host) && LogSender.server(of: now, paths) == server
+        return now.logHolders(among: view.hosts).contains(host)
+            && LogSender.serverProcess(of: now, paths) == server
             ? (now, view) : nil
     }
 }

@@ -84,7 +84,7 @@ struct PostgresLog {
     }
 
     /// The position of the last page.
-    var end: Int? {
+    var lastPagePosition: Int? {
         var position = control.checkpoint - control.checkpoint % PostgresLog.pageBytes
         guard isWritten(position) else { return nil }
         while let next = page(after: position) { position = next }

@@ -12,7 +12,7 @@ extension FileArchive {
     package static let exportedVariablesName = "mesh-applied.env"
 
     /// Returns the reason why `directory` can't be archived, or nil if it can. Reads no file contents.
-    package static func obstacle(in directory: String) -> String? {
+    package static func archivingProblem(in directory: String) -> String? {
         guard FileStatus(directory) != nil else { return nil }
         do { _ = try list(directory) } catch { return error.what }
         return nil

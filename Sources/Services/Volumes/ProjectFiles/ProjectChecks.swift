@@ -46,7 +46,7 @@ package enum ProjectChecks {
     }
 
     /// Returns the notes that `mesh ps` prints about projects that were applied on a host that is now unreachable.
-    package static func notes(_ paths: MeshPaths) -> String {
+    package static func lostCheckoutNotes(_ paths: MeshPaths) -> String {
         guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView(),
             !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty
         else { return "" }

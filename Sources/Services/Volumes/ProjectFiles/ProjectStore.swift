@@ -34,7 +34,7 @@ package struct ProjectStore {
 
     /// Stores an archive, and also unpacks it if it is a mounted directory's. Both get their final names only once complete and
     /// synced to disk.
-    package func keep(_ bytes: [UInt8], as digest: String) throws(CommandError) {
+    package func store(_ bytes: [UInt8], as digest: String) throws(CommandError) {
         let location: String = paths.projectArchive(digest)
         guard FileArchive.digest(of: bytes) == digest, let archive = try? FileArchive(canonical: bytes) else {
             throw CommandError("the project files \(digest.prefix(12)) are damaged", fix: "apply them again")
@@ -79,11 +79,11 @@ package struct ProjectStore {
     ///
     /// - Parameter ended: specs that were just replaced or removed. Their archives get no grace period, because they aren't
     ///   awaiting an order.
-    package func sweep(after ended: [WorkloadSpec] = []) {
+    package func removeUnreferenced(after ended: [WorkloadSpec] = []) {
         let names: [String] = FileBytes.names(in: paths.projectsDirectory)
         guard !names.isEmpty else { return }
         let (used, over): (Set<String>, Set<String>) = (
-            Set(specs.flatMap(\.archives)), Set(ended.flatMap(\.archives))
+            Set(specs.flatMap(\.archiveDigests)), Set(ended.flatMap(\.archiveDigests))
         )
         for name in names {
             let (digest, path): (String, String) = (
@@ -104,5 +104,7 @@ package struct ProjectStore {
 }
 
 extension WorkloadSpec {
-    var archives: [String] { projectDirectories.map(\.digest) + [appliedSource?.digest].compactMap { $0 } }
+    var archiveDigests: [String] {
+        projectDirectories.map(\.digest) + [appliedSource?.digest].compactMap { $0 }
+    }
 }

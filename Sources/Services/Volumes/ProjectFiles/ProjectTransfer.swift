@@ -26,7 +26,7 @@ package struct ProjectTransfer {
     }
 
     /// Returns the other reachable hosts whose release supports project files.
-    private func others() throws -> [HostStatus] {
+    private func eligibleHosts() throws -> [HostStatus] {
         guard let domain = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
             return []
         }
@@ -74,10 +74,10 @@ package struct ProjectTransfer {
                     "\(link.peer.host) has no operator key for these files", fix: "see mesh hosts")
             }
             if let bytes = store.bytes(of: digest) {
-                try store.keep(bytes, as: digest)
+                try store.store(bytes, as: digest)
             } else {
                 try link.send(.more)
-                try store.keep(
+                try store.store(
                     try link.receiveBytesResponse(within: ProjectTransfer.answerSeconds), as: digest)
             }
             return .done
@@ -87,12 +87,12 @@ package struct ProjectTransfer {
 
     /// Fetches the missing archives of all orders, except those that this host isn't authorized to have.
     package func fetchMissing() throws {
-        let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archives))
+        let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archiveDigests))
         let specs: [WorkloadSpec] = store.specs
         let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
         let foreign = Set(
             specs.filter { domain?.mayOperate($0.workload) != true }.compactMap(\.appliedSource?.digest))
-        let missing: Set<String> = try fetch(Set(specs.flatMap(\.archives)).subtracting(foreign))
+        let missing: Set<String> = try fetch(Set(specs.flatMap(\.archiveDigests)).subtracting(foreign))
         // Fail only for the archives of current orders, because nothing waits for those of previous orders.
         guard let digest = missing.intersection(standing).min() else { return }
         throw CommandError(
@@ -103,7 +103,7 @@ package struct ProjectTransfer {
     /// Fetches the archives from other hosts, and returns the digests that no host provided.
     package func fetch(_ digests: Set<String>) throws -> Set<String> {
         var missing: Set<String> = digests.filter { !store.has($0) }
-        let hosts: [String] = missing.isEmpty ? [] : try others().map(\.host)
+        let hosts: [String] = missing.isEmpty ? [] : try eligibleHosts().map(\.host)
         guard !hosts.isEmpty else { return missing }
         let socket = try HostSocket(calling: hosts, paths)
         for host in hosts where !missing.isEmpty {
@@ -115,7 +115,7 @@ package struct ProjectTransfer {
                 guard case .bytes(let bytes) = answer, FileArchive.digest(of: bytes) == digest else {
                     continue
                 }
-                try store.keep(bytes, as: digest)
+                try store.store(bytes, as: digest)
                 missing.remove(digest)
             }
         }
@@ -136,7 +136,7 @@ package struct ProjectTransfer {
             let hosts: [String] =
                 archives.isEmpty
                 ? []
-                : try others().filter { !isForManagers || names.allSatisfy($0.details.mayDeploy) }.map(
+                : try eligibleHosts().filter { !isForManagers || names.allSatisfy($0.details.mayDeploy) }.map(
                     \.host)
             guard !hosts.isEmpty else { return [] }
             let socket = try HostSocket(calling: hosts, paths)

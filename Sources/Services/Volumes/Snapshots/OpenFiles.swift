@@ -7,14 +7,16 @@ enum OpenFiles {
     /// Returns the inodes that `processes` have open for writing, or nil if the kernel doesn't report them, as before Linux 5.14.
     ///
     /// - Parameter mounts: the ids of the mounts to consider, or nil for all.
-    static func written(by processes: [pid_t], onMounts mounts: Set<UInt64>? = nil) -> Set<UInt64>? {
+    static func inodesOpenForWriting(by processes: [pid_t], onMounts mounts: Set<UInt64>? = nil) -> Set<
+        UInt64
+    >? {
         var inodes: Set<UInt64> = []
         var buffer = [CChar](repeating: 0, count: 256)
         for process in processes {
             // Use `fdinfo`, which is readable with ptrace access. `fd` belongs to the program's user, which may be a subordinate id.
             let directory = open("/proc/\(process)/fdinfo", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             guard directory >= 0 else {
-                if errno == ENOENT || errno == ESRCH || hasEnded(process) { continue }
+                if errno == ENOENT || errno == ESRCH || hasExited(process) { continue }
                 return nil
             }
             defer { close(directory) }
@@ -25,7 +27,7 @@ enum OpenFiles {
                 let code = errno
                 if file >= 0 { close(file) }
                 guard count > 0 else {
-                    if code == ENOENT || code == ESRCH || hasEnded(process) { continue }
+                    if code == ENOENT || code == ESRCH || hasExited(process) { continue }
                     return nil
                 }
                 buffer[count] = 0
@@ -42,7 +44,7 @@ enum OpenFiles {
         return inodes
     }
 
-    private static func hasEnded(_ process: pid_t) -> Bool {
+    private static func hasExited(_ process: pid_t) -> Bool {
         VolumeWriters.threads(of: process).allSatisfy { "ZX".contains(VolumeWriters.state(of: $0) ?? "X") }
     }
 

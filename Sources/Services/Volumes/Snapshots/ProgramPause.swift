@@ -44,12 +44,12 @@ struct ProgramPause {
         holder = WorkerProcess.start(nil) { [deadline, marks] in
             for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
             close(own.descriptor)
-            return ProgramPause.hold(writers, until: deadline, other)
+            return ProgramPause.holdThreads(writers, until: deadline, other)
         }
         close(other.descriptor)
         let refusal = try? own.receive(atMost: 256)
         guard refusal != [] else { return }
-        _ = end()
+        _ = resume()
         guard let refusal else { return nil }
         throw CommandError(
             "cannot pause the service's processes: \(String(decoding: refusal, as: UTF8.self))",
@@ -57,7 +57,7 @@ struct ProgramPause {
     }
 
     /// Resumes the programs, and returns whether they stayed paused until now.
-    func end() -> Bool {
+    func resume() -> Bool {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
         defer { for mark in marks { unlink(mark) } }
@@ -65,20 +65,22 @@ struct ProgramPause {
     }
 
     /// Runs in the child process. Stops all the writers' threads until `stream` closes or `deadline` passes, and returns the exit code.
-    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream) -> Int32 {
+    private static func holdThreads(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream)
+        -> Int32
+    {
         // Start a new session, so that Ctrl-Z can't suspend this process and leave the programs paused.
         setsid()
         var held: Set<pid_t> = []
         var refusals = 0
         while true {
             let fresh = writers.processes().flatMap(VolumeWriters.threads).filter {
-                !held.contains($0) && !isOver($0)
+                !held.contains($0) && !hasExited($0)
             }
             guard !fresh.isEmpty else { break }
             for thread in fresh {
                 if mesh_hold_thread(thread) == 0 {
                     held.insert(thread)
-                } else if case let code = errno, code != ESRCH, !isOver(thread) {
+                } else if case let code = errno, code != ESRCH, !hasExited(thread) {
                     // Tolerate a few failures, because attaching to a thread fails briefly during an exec.
                     refusals += 1
                     guard refusals > 20 else { continue }
@@ -88,7 +90,7 @@ struct ProgramPause {
             }
             // Poll until each thread has finished its system call and stopped. Using wait(2) instead could swallow a signal.
             for thread in fresh where held.contains(thread) {
-                while !isStopped(thread), !isOver(thread),
+                while !isStopped(thread), !hasExited(thread),
                     MonotonicTime.millisecondsExcludingSuspend() < deadline
                 {
                     usleep(200)
@@ -111,7 +113,7 @@ struct ProgramPause {
         }
     }
 
-    private static func isOver(_ thread: pid_t) -> Bool {
+    private static func hasExited(_ thread: pid_t) -> Bool {
         VolumeWriters.state(of: thread).map { "ZX".contains($0) } ?? true
     }
 }

@@ -39,7 +39,7 @@ struct Snapshot {
         let obstacle: CommandError?
         let overrun: CommandError?
         do {
-            try store.make()
+            try store.createDirectories()
             let roots = volumes.map { volume in
                 SnapshotRoot(
                     name: String(volume.split(separator: "/").last ?? ""),
@@ -54,12 +54,12 @@ struct Snapshot {
             }
             for number in 0..<tries where !isWhole {
                 if number > 0 { sleep(2) }
-                isWhole = try take(volumes, worker, paths)
+                isWhole = try attemptSnapshot(volumes, worker, paths)
             }
             overrun = worker.overrun
             // Run another pass, because an interrupted pass leaves an index that doesn't match the files. After a predicted
             // overrun, no pass was interrupted.
-            if !isWhole, overrun == nil { _ = try worker.pass(VolumeWriters(of: volumes, in: paths)) }
+            if !isWhole, overrun == nil { _ = try worker.runPass(VolumeWriters(of: volumes, in: paths)) }
             try worker.save()
             obstacle = worker.obstacle
         } catch {
@@ -80,33 +80,34 @@ struct Snapshot {
         -> Bool
     {
         for _ in 0..<5 {
-            let generation = VolumeWriters.generation(paths)
+            let generation = VolumeWriters.launchGeneration(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
             time = WallTime.current()
-            let outcome = try worker.pass(writers)
+            let outcome = try worker.runPass(writers)
             guard writers.launches.isEmpty else { return false }
-            if outcome == .same || VolumeWriters.generation(paths) == generation { return true }
+            if outcome == .same || VolumeWriters.launchGeneration(paths) == generation { return true }
         }
         return false
     }
 
-    private mutating func take(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws -> Bool
+    private mutating func attemptSnapshot(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths)
+        throws -> Bool
     {
         // Run up to three passes before pausing, because each leaves fewer changes for the next.
         for _ in 0..<3 {
-            let generation = VolumeWriters.generation(paths)
+            let generation = VolumeWriters.launchGeneration(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
             let begin = MonotonicTime.millisecondsExcludingSuspend()
             time = WallTime.current()
-            if try worker.pass(writers) == .same { return true }
+            if try worker.runPass(writers) == .same { return true }
             isUnchanged = false
             // If no program is writing, a single pass is consistent and no pause is needed.
-            if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
+            if writers.launches.isEmpty, VolumeWriters.launchGeneration(paths) == generation { return true }
             if MonotonicTime.millisecondsExcludingSuspend() - begin < 200 { break }
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
-        return try writers.inTurn { try takePaused(volumes, writers, worker, paths) }
+        return try writers.withPauseLock { try takePaused(volumes, writers, worker, paths) }
     }
 
     private mutating func takePaused(
@@ -119,11 +120,11 @@ struct Snapshot {
         guard let pause = try ProgramPause(writers, seconds: worker.pauseSeconds, paths) else { return false }
         time = WallTime.current()
         let processes = Set(writers.processes())
-        let outcome = Result { try worker.pass(writers, until: pause.deadline) }
+        let outcome = Result { try worker.runPass(writers, until: pause.deadline) }
         // Check that no program or process started during the pause, because it wouldn't have been paused.
         let isAlone =
             VolumeWriters(of: volumes, in: paths) == writers && processes.isSuperset(of: writers.processes())
-        let hasHeld = pause.end()
+        let hasHeld = pause.resume()
         return try outcome.get() != .late && hasHeld && isAlone
     }
 }

@@ -23,9 +23,9 @@ package final class SnapshotStore {
         /// A copy that is becoming a volume, and is never updated again.
         case taken
         case backup
-        /// An index without file contents, for volumes that are being moved; see `MoveSource`. Stored in the runtime directory.
+        /// An index without file contents, for volumes that are being moved; see `MoveSnapshotSource`. Stored in the runtime directory.
         case live
-        /// The PostgreSQL log that continues a copy; see `HeldLog`.
+        /// The PostgreSQL log that continues a copy; see `StoredPostgresLog`.
         case log
         /// The lock that serializes access to a backup destination; see `Restic`.
         case repository
@@ -59,26 +59,27 @@ package final class SnapshotStore {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         do {
             guard IndexRoot.isRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
-            return try PagedIndex(IndexRoot(canonical: bytes), in: FilePath.directory(of: path)).whole()
-        } catch let error where error is CBORError || error is PagedIndex.Damaged {
+            return try PagedIndex(IndexRoot(canonical: bytes), in: FilePath.directory(of: path))
+                .unpagedIndex()
+        } catch let error where error is CBORError || error is PagedIndex.CorruptionError {
             throw CommandError("\(path) is damaged", fix: "remove its directory")
         }
     }
 
     /// Returns false if the snapshot has no file named `pg_control`, and so no PostgreSQL cluster. Reads only the index's root.
-    static func mayHoldCluster(_ directory: String) -> Bool {
+    static func mayContainPostgresCluster(_ directory: String) -> Bool {
         guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isRoot(bytes) else { return true }
         return (try? IndexRoot(canonical: bytes))?.controlFiles != 0
     }
 
     /// Deletes the content files for whose node id `isKept` returns false.
-    static func sweep(_ directory: String, keeping isKept: (UInt64) -> Bool) {
+    static func removeContentFiles(_ directory: String, keeping isKept: (UInt64) -> Bool) {
         for name in FileBytes.names(in: directory + "/files") where UInt64(name).map(isKept) != true {
             unlink("\(directory)/files/\(name)")
         }
     }
 
-    func make() throws {
+    func createDirectories() throws {
         for path in [directory, directory + "/files", directory + "/pages"]
         where mkdir(path, 0o700) < 0 && errno != EEXIST {
             throw DiskSpace.writeError(path)

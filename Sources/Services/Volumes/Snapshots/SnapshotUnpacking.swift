@@ -47,7 +47,7 @@ enum SnapshotUnpacking {
             try check(result, entry)
         }
         for (entry, path) in zip(index.entries, paths).reversed() {
-            if let node = index.nodes[entry.node] { try describe(path.nulTerminated, as: node, entry) }
+            if let node = index.nodes[entry.node] { try applyMetadata(path.nulTerminated, as: node, entry) }
         }
         // Sync each entry, so that owners and modes are durable too. If there are links or pipes, which can't be opened for that,
         // the caller syncs the file system.
@@ -66,7 +66,9 @@ enum SnapshotUnpacking {
         return fsync(file) == 0
     }
 
-    private static func describe(_ path: [CChar], as node: SnapshotIndex.Node, _ entry: SnapshotIndex.Entry)
+    private static func applyMetadata(
+        _ path: [CChar], as node: SnapshotIndex.Node, _ entry: SnapshotIndex.Entry
+    )
         throws
     {
         try check(lchown(path, node.user, node.group), entry)

@@ -63,10 +63,10 @@ package final class SnapshotWorker {
                 ScanServer(mode, into: words[1], of: roots).run()
             }
             if words.count > 2, words[0] == "scan" {
-                ScanServer.serveFormerAgent(words[1], Array(words[2...]))
+                ScanServer.serveLegacyAgent(words[1], Array(words[2...]))
             }
             if words.count == 3, words[0] == "edit" { try EditWriter.serve(words[1], aside: words[2]) }
-            if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
+            if words.first == "log" { try LivePostgresCluster.serve(Array(words[1...])) }
             return 0
         } catch {
             StandardError.write(CommandError(error).what + "\n")

@@ -59,7 +59,7 @@ package struct VolumeWriters: Equatable {
     }
 
     /// Returns a value that changes whenever an instance starts or exits.
-    static func generation(_ paths: MeshPaths) -> [Int] {
+    static func launchGeneration(_ paths: MeshPaths) -> [Int] {
         var status = stat()
         return stat(paths.instancesDirectory, &status) == 0
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
@@ -67,7 +67,7 @@ package struct VolumeWriters: Equatable {
 
     /// Runs `body` once no other snapshot, such as a concurrent backup, is pausing these instances, because a thread can have
     /// only one tracer.
-    func inTurn<Value>(_ body: () throws -> Value) rethrows -> Value {
+    func withPauseLock<Value>(_ body: () throws -> Value) rethrows -> Value {
         let locks: [Int32] = directories.sorted().map { open($0, O_RDONLY | O_DIRECTORY | O_CLOEXEC) }.filter
         { $0 >= 0 }
         defer { for lock in locks { close(lock) } }

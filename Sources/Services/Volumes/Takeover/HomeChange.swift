@@ -1,5 +1,5 @@
 // Writes the deployment orders that the `VolumeController` decides on: failover after a lease expires, returning to the newest
-// data after a stale order, the winner of `RivalHomes`, and the group keys of `ProjectGroups`.
+// data after a stale order, the winner of `HomeConflictResolver`, and the group keys of `ProjectGroups`.
 
 import AgentLogic
 import HostClient
@@ -15,9 +15,9 @@ package enum HomeChange {
     package static func takeOver(_ job: VolumeJob, by host: String, _ paths: MeshPaths) throws -> String? {
         guard let hosts = DomainHosts.connectIfSynced(paths),
             let group = try hosts.groups().first(where: job.isFor),
-            let copy = try hosts.volumeView().successor(of: group), copy.host == host
+            let copy = try hosts.volumeView().failoverCopy(of: group), copy.host == host
         else { return nil }
-        if let held = copy.held { try LostHome.adopt(held, of: group, on: host, paths, tries: 1) }
+        if let held = copy.held { try LostHostFailover.adopt(held, of: group, on: host, paths, tries: 1) }
         guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
         try group.rehome(on: host, hosts)
         return "\(host) takes \(group.title) over from \(group.home)"

@@ -100,7 +100,7 @@ extension DomainWorld {
             try hosts.changeHost(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }
             sleep(1)
-            if try HostDuty.isAlive(name, hosts) { _ = try ExclusiveHome.empty(name, hosts) }
+            if try HostDuty.isAlive(name, hosts) { _ = try HomeHostDrain.drain(name, hosts) }
         }
     }
 
@@ -120,14 +120,14 @@ extension DomainWorld {
         let waiting: [VolumeGroup] = insists ? host.groups.filter { $0.home == name } : []
         let view: VolumeView = host.view
         let copies: [VolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
-        let ages: [String?] = copies.map { all in all.living(but: name).map(all.acceptAgeArgument) }
+        let ages: [String?] = copies.map { all in all.newestOnLiveHost(but: name).map(all.acceptAgeArgument) }
         let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
         if !view.isAlive(name) { ledger.declaredOff.insert(name) }
         return type("hosts drain \(name) --off", as: .lostHome, on: host) { hosts in
-            let lost = try LostHome(
+            let lost = try LostHostFailover(
                 name, empty: pairs.filter { $0.0 == nil }.map(\.1),
                 accepted: pairs.compactMap { age, workload in age.map { ($0, workload) } }, hosts)
-            Notices.send(try lost.giveUp(isConfirmed: confirms, hosts).failures)
+            Notices.send(try lost.declareLost(isConfirmed: confirms, hosts).failures)
         }
     }
 
@@ -159,8 +159,8 @@ extension DomainWorld {
     func move(_ volume: String, to target: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.group(withVolume: volume)
-            guard group.candidates(among: try hosts.allHosts()).contains(target) else { return }
-            Notices.send(try GroupMove(group, to: target, hosts).carryOut().text)
+            guard group.copyCandidates(among: try hosts.allHosts()).contains(target) else { return }
+            Notices.send(try GroupMove(group, to: target, hosts).perform().text)
         }
     }
 

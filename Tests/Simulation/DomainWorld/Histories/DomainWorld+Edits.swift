@@ -83,7 +83,7 @@ extension DomainWorld {
     func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
         type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) {
             [unowned self] _ in
-            let bind: MovedBind = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths).bind(
+            let bind: RelocatedBindMount = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths).bind(
                 in: DomainScenario.bindPath)
             let edits = BindEdits(bind, DomainWorld.paths)
             if overwrites { return try edits.overwrite() }

@@ -86,7 +86,7 @@ extension DomainWorld {
 
     /// The first volume of each group that `mesh ps` shows as waiting.
     private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
-        host.groups.flatMap(host.view.units).compactMap { group in
+        host.groups.flatMap(host.view.failoverUnits).compactMap { group in
             let records: [String: LineageRecord]? = host.view.status(of: group.home)?.details.lineages
             return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
         }
@@ -117,7 +117,7 @@ extension DomainWorld {
                 where record.epoch > group.epoch {
                     checkWrites()
                     type("volume remove", on: holder) { _ in
-                        try HeldCopy(of: record.volumes, DomainWorld.paths).remove(record)
+                        try StoredVolumeCopy(of: record.volumes, DomainWorld.paths).remove(record)
                     }
                     ledger.instances = []
                     runProcesses()

@@ -31,7 +31,8 @@ extension DomainWorld {
                 process.wait(milliseconds: jobs.controller.isTakeoverPending ? 500 : 2_000)
                 if jobs.controller.isTakeoverPending || jobs.controller.isWaiting { continue }
                 let latest: MonotonicTime = reconciledAt + .seconds(30)
-                let next: MonotonicTime = min(state.schedule.next(after: reconciledAt) ?? latest, latest)
+                let next: MonotonicTime = min(
+                    state.schedule.nextDueTime(after: reconciledAt) ?? latest, latest)
                 let revisions: SocketEnd? = process.files[watch.descriptor]?.socket
                 process.wait { [unowned self] in
                     state.hasFinishedJob || revisions?.hasInput != false || next <= scheduleTime

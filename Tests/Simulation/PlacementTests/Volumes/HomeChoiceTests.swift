@@ -33,8 +33,9 @@ struct HomeChoiceTests {
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeChoice(VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101)).choose(
-                for: HomeGroup([spec]))
+            try HomeHostSelector(VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101))
+                .chooseHost(
+                    for: HomeGroup([spec]))
                 == "c")
     }
 }

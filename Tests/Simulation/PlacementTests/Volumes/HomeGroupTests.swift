@@ -46,11 +46,11 @@ struct HomeGroupTests {
     private func apply(_ specs: [WorkloadSpec], over ordered: [WorkloadSpec], isStored: Bool = true) throws
         -> [WorkloadSpec]
     {
-        let choice = HomeChoice(view(ordered, stored: isStored ? ordered : []))
+        let choice = HomeHostSelector(view(ordered, stored: isStored ? ordered : []))
         var homes = VolumeHomes(standing: works(ordered), applied: specs)
         var result = ordered.filter { old in !specs.contains { $0.workload == old.workload } }
         for var spec in specs {
-            try choice.settle(&spec, former: ordered.first { $0.workload == spec.workload }, &homes)
+            try choice.assignHome(&spec, former: ordered.first { $0.workload == spec.workload }, &homes)
             result.append(spec)
         }
         return result
@@ -74,14 +74,16 @@ struct HomeGroupTests {
                 guard let next = try? apply(specs, over: ordered, isStored: numbers.below(2) == 0) else {
                     let groups = VolumeGroup.all(of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
                     let isPossible = groups.allSatisfy { group in
-                        Self.names.contains { group.fits(HostStatus(host: $0, begun: 1)) }
+                        Self.names.contains { group.meetsConditions(HostStatus(host: $0, begun: 1)) }
                     }
                     #expect(!ordered.isEmpty || !isPossible, "seed \(seed)")
                     continue
                 }
                 #expect(VolumeSplit.all(in: works(next)).isEmpty, "seed \(seed)")
                 #expect(
-                    next.allSatisfy { HomeGroup([$0]).fits(HostStatus(host: $0.placement.home, begun: 1)) },
+                    next.allSatisfy {
+                        HomeGroup([$0]).meetsConditions(HostStatus(host: $0.placement.home, begun: 1))
+                    },
                     "seed \(seed)")
                 (ordered, accepted) = (next, accepted + 1)
             }
@@ -94,7 +96,7 @@ struct HomeGroupTests {
         let halves = [try spec("one", ["data"], on: "a"), try spec("two", ["data"], on: "b")]
         let again = try apply([spec("one", ["data"]), spec("two", ["data"])], over: halves)
         #expect(again.map(\.placement.home) == ["a", "b"])
-        #expect(throws: HomeChoice.Refusal.self) { try apply([spec("three", ["data"])], over: halves) }
+        #expect(throws: HomeHostSelector.Refusal.self) { try apply([spec("three", ["data"])], over: halves) }
         #expect(
             !view(halves, own: "a").mayCreate("p/data", in: 0)
                 && view(halves, own: "a").mayCreate("p/data", in: 1))
@@ -107,10 +109,10 @@ struct HomeGroupTests {
         for later in [
             try spec("db", []), try spec("db", ["other"], on: "a"), try spec("db", ["data"], on: "b"),
         ] {
-            let choice = HomeChoice(view([later], stored: [try spec("db", ["data"], on: "b"), later]))
-            #expect(try choice.settle(returning: [(earlier, later)]).map(\.placement.home) == ["b"])
-            #expect(throws: HomeChoice.Refusal.self) {
-                try choice.settle(returning: [(spec("db", ["data"], not: ["b"], on: "c"), later)])
+            let choice = HomeHostSelector(view([later], stored: [try spec("db", ["data"], on: "b"), later]))
+            #expect(try choice.assignHome(returning: [(earlier, later)]).map(\.placement.home) == ["b"])
+            #expect(throws: HomeHostSelector.Refusal.self) {
+                try choice.assignHome(returning: [(spec("db", ["data"], not: ["b"], on: "c"), later)])
             }
         }
     }
@@ -128,10 +130,11 @@ struct HomeGroupTests {
             }
         }
         let names = [try WorkloadName(namespace: "p", name: "db")]
-        #expect(try hosts(alive: "st").deciding(on: names).isMajorityAlive)
-        #expect(try !hosts(alive: "st", generation: 0).deciding(on: names).isMajorityAlive)
+        #expect(try hosts(alive: "st").quorumHosts(on: names).isMajorityAlive)
+        #expect(try !hosts(alive: "st", generation: 0).quorumHosts(on: names).isMajorityAlive)
         for (one, other) in [("st", "xyz"), ("sx", "tyz"), ("s", "txyz"), ("sxy", "tz")] {
-            #expect(try [one, other].count { try hosts(alive: $0).deciding(on: names).isMajorityAlive } == 1)
+            #expect(
+                try [one, other].count { try hosts(alive: $0).quorumHosts(on: names).isMajorityAlive } == 1)
         }
     }
 

@@ -19,8 +19,8 @@ struct VolumeGateTests {
     private func gate(_ marker: VolumeMarker?, isEmpty: Bool = false, beside others: [HostStatus] = [])
         -> VolumeGate
     {
-        var gate = VolumeGate(sighting: VolumeGate.Sighting(marker: marker, isEmpty: isEmpty))
-        gate.others = VolumeInstance.all(of: "shop/data", on: others, besides: "a")
+        var gate = VolumeGate(sighting: VolumeGate.DirectoryState(marker: marker, isEmpty: isEmpty))
+        gate.others = VolumeReplica.all(of: "shop/data", on: others, besides: "a")
         return gate
     }
 

@@ -96,7 +96,7 @@ import Workloads
             precondition((try? DockerRequest(item: CBOR(canonical: docker.item.encoded()))) == docker)
             _ = DockerAPI.list([container], docker)
             _ = try? DockerLogs(docker, of: container, among: [])
-            _ = PageAccess.namesLoopback(request)
+            _ = StatusPageAuthenticator.hasLoopbackHostHeader(request)
             if case .logs(let workload)? = PageReport("logs", about: request.query["name"]) {
                 precondition(!"\(workload)".hasPrefix("-") && !"\(workload)".contains("*"))
             }

@@ -46,7 +46,7 @@ struct VolumeCopiesTests {
             [(hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 80_000, runs: true), false)],
             seen: ["b": 99_000])
         #expect(dead.all.map(\.host) == ["b", "a"] && dead.all[0].usedAt == 99_000)
-        #expect(dead.living(but: "b")?.host == "a")
+        #expect(dead.newestOnLiveHost(but: "b")?.host == "a")
         let off = copies([(hostStatus("a", usedAt: 90_000), true)], former: [hostStatus("d", usedAt: 95_000)])
         #expect(off.all.first == VolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
     }
@@ -130,7 +130,8 @@ struct VolumeCopiesTests {
             (home("a", epoch: 0, usedAt: 99_000), false), (holder("b", from: "a", at: 98_000), false),
             (holder("c", from: "a", at: 90_000), true),
         ])
-        #expect(known.successor(of: "a", isCopied: true) == nil && known.living(but: "a")?.host == "c")
+        #expect(
+            known.successor(of: "a", isCopied: true) == nil && known.newestOnLiveHost(but: "a")?.host == "c")
     }
 
     @Test("the forecast is blocked if the disk of the copy's host is full", arguments: [false, true])
@@ -176,7 +177,7 @@ struct VolumeCopiesTests {
         let hosts = (hostStatuses + [holder("z", from: "a", at: 1)]).map {
             DomainHosts.Host(hostStatus: $0, isAlive: true)
         }
-        #expect(groups[1].candidates(among: hosts) == ["z", "b"])
+        #expect(groups[1].copyCandidates(among: hosts) == ["z", "b"])
     }
 
     @Test("copies are from 1 to 5, and travel in orders")

@@ -33,10 +33,11 @@ struct BlobRequestTests {
 
     @Test("a blob response is parsed for its status and length, and a malformed one is rejected")
     func answers() {
-        let answer = BlobAnswer(parsing: Array("HTTP/1.1 206 Partial Content\r\ncontent-length: 12".utf8))
+        let answer = BlobResponseHead(
+            parsing: Array("HTTP/1.1 206 Partial Content\r\ncontent-length: 12".utf8))
         #expect(answer?.status == 206 && answer?.count == 12)
         for text in ["", "HTTP/1.1 200 OK", "SSH-2.0", "HTTP/1.1 200 OK\r\nContent-Length: -1"] {
-            #expect(BlobAnswer(parsing: Array(text.utf8)) == nil, "\(text)")
+            #expect(BlobResponseHead(parsing: Array(text.utf8)) == nil, "\(text)")
         }
     }
 }
@@ -46,7 +47,7 @@ struct BlobRequestTests {
         "blob-request",
         { bytes in
             if let request = try? BlobRequest(parsing: bytes) { precondition(request.hash.utf8.count == 64) }
-            _ = BlobAnswer(parsing: bytes)
+            _ = BlobResponseHead(parsing: bytes)
         }
     )
 

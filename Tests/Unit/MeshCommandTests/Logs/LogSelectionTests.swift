@@ -56,7 +56,7 @@ struct LogSelectionTests {
         }
         #expect(matched > 500)
         #expect(
-            LogFilter.needles(of: Array("error|time(d )?out".utf8)) == [
+            LogFilter.requiredSubstrings(of: Array("error|time(d )?out".utf8)) == [
                 Array("error".utf8), Array("time".utf8),
             ])
     }
@@ -70,7 +70,7 @@ struct LogSelectionTests {
         let stream = LogStream("b")
         stream.origins = [0]
         stream.add(entries: entries("1a", "2a", "2b"))
-        let rest = stream.resuming(LogSelection(patterns: ["*/*"], last: 3))
+        let rest = stream.resumedSelection(LogSelection(patterns: ["*/*"], last: 3))
         #expect(rest.last == nil && rest.since == "2026-03-01T12:00:02.000Z")
         stream.origins = [0]
         stream.add(entries: entries("2a", "2b", "2c", "3a"))

@@ -39,7 +39,7 @@ import Workloads
         var printer = OutputPrinter(form)
         while let (line, directory) = output.next() { printer.add(line, from: directory) }
         printer.flush()
-        let (text, remarks) = printer.take()
+        let (text, remarks) = printer.takeOutput()
         return (String(decoding: text, as: UTF8.self), remarks)
     }
 

@@ -20,7 +20,7 @@ import Workloads
         """
 
     private static let properties: [Mutations.Property] = [
-        ("x509", { bytes in _ = CertificateFacts(der: bytes) }),
+        ("x509", { bytes in _ = X509Summary(der: bytes) }),
         (
             "site",
             { bytes in
@@ -34,7 +34,7 @@ import Workloads
             "site-exchange",
             { bytes in
                 for record in SiteExchange.Message(bytes)?.records ?? [] {
-                    precondition(SiteRecord(record.item) == record && record.renewsAt < 1 << 42)
+                    precondition(SiteRecord(record.cbor) == record && record.renewsAt < 1 << 42)
                 }
             }
         ),
@@ -42,7 +42,7 @@ import Workloads
 
     @Test("no damage to a certificate, a site or a message about them ends its reader")
     func mutations() throws {
-        let der = try #require(CertificateFacts.block("CERTIFICATE", in: Self.certificate))
+        let der = try #require(X509Summary.pemBlock("CERTIFICATE", in: Self.certificate))
         try Mutations.check("x509", of: Self.properties, from: [der])
         let text = Site.text(of: [
             ("name", "*.a.example/api"), ("from", "10.0.0.0/8"), ("login", "auth"), ("allow", "a@b"),

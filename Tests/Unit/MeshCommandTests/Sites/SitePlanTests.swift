@@ -91,7 +91,10 @@ import Workloads
             try route("f", "{name: z.org, http: 443, https: 80}"), try route("g", "nas"),
         ])
         #expect(plan.conflicts.map(\.workload.name) == ["d", "e", "f"])
-        #expect(CaddyConfiguration.ordered(plan.routes).map(\.0.workload.name) == ["c", "b", "d", "g", "a"])
+        #expect(
+            CaddyConfiguration.sortedByPrecedence(plan.routes).map(\.0.workload.name) == [
+                "c", "b", "d", "g", "a",
+            ])
         #expect(plan.acmeNames == ["*.a.org", "y.org"] && plan.ownAuthorityNames == ["nas"])
     }
 
@@ -107,7 +110,7 @@ import Workloads
         #expect(
             plan.routes.map(\.workload.name) == ["a", "c"] && plan.closures.map(\.site.path) == ["/admin"])
         #expect(
-            CaddyConfiguration.ordered(plan.closures + plan.routes).map(\.0.site.path) == [
+            CaddyConfiguration.sortedByPrecedence(plan.closures + plan.routes).map(\.0.site.path) == [
                 "/admin", "/c", "",
             ])
     }
@@ -149,7 +152,7 @@ import Workloads
 
     @Test("a certificate's validity and names are read")
     func certificate() throws {
-        let facts = try #require(CertificateFacts(pem: SiteMutationTests.certificate))
+        let facts = try #require(X509Summary(pem: SiteMutationTests.certificate))
         #expect(
             [facts.begin, facts.end].map(WallTime.rfc3339(seconds:)) == [
                 "2026-12-26T03:14:52Z", "2054-05-13T03:14:52Z",
@@ -176,7 +179,7 @@ import Workloads
         "lego's version, a provider that its build lacks, and the authority's time for the next try are read")
     func lego() throws {
         let versions = ["dev", "4.35.1", "v5.3.1", "5.0.0+dev"].map { "lego version \($0) linux/amd64\n" }
-        #expect(versions.map(CertificateOrder.isFifth) == [false, false, true, true])
+        #expect(versions.map(CertificateOrder.isLegoVersion5OrLater) == [false, false, true, true])
         let order = try #require(
             CertificateOrder("a.org", in: SitePlan([try route("a", "{name: a.org, dns: cloudflare}")])))
         #expect(

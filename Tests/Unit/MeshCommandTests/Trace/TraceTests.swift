@@ -112,6 +112,6 @@ import Testing
         #expect(trace.omitted == 1)
         add("close", 9_000)
         #expect(trace.entries.count == FlowTrace.entriesMaximum + 1)
-        #expect(trace.last(.caller)?.event == "close")
+        #expect(trace.latestEntry(.caller)?.event == "close")
     }
 }

@@ -40,11 +40,11 @@ struct IndexPage: Equatable {
 }
 
 extension IndexPage {
-    var item: CBOR {
+    var cbor: CBOR {
         .array(rows.map { .array([.unsigned($0.key.node), .unsigned($0.key.part), .bytes($0.value)]) })
     }
 
-    func encoded() -> [UInt8] { item.encoded() }
+    func encoded() -> [UInt8] { cbor.encoded() }
 
     init(canonical bytes: [UInt8]) throws(CBORError) { try self.init(CBOR(canonical: bytes)) }
 
@@ -70,7 +70,7 @@ struct IndexRoot: Equatable {
     var groups = IndexPage()
 
     /// Updates the root's totals for a node that was added or removed.
-    mutating func count(_ named: NamedNode, isAdded: Bool) {
+    mutating func updateTotals(_ named: NamedNode, isAdded: Bool) {
         let factor: UInt64 = isAdded ? 1 : .max
         nodes &+= factor
         bytes &+= factor &* UInt64(named.node.size)
@@ -92,7 +92,7 @@ extension IndexRoot {
         }
         return CBOR.array([
             .unsigned(IndexRoot.format), .array(names), .unsigned(nodes), .unsigned(bytes),
-            .unsigned(controlFiles), groups.item,
+            .unsigned(controlFiles), groups.cbor,
         ]).encoded()
     }
 
@@ -101,7 +101,7 @@ extension IndexRoot {
         try fields.require(format == IndexRoot.format)
         for item in try fields.array(0) {
             let pair = try CBORFields(array: item, of: "volume")
-            try pair.require(SnapshotIndex.isName(Array(pair.text(0).utf8)))
+            try pair.require(SnapshotIndex.isValidPathComponent(Array(pair.text(0).utf8)))
             volumes[try pair.text(0)] = try pair.unsigned(1)
         }
         nodes = try fields.unsigned(1)
@@ -128,7 +128,7 @@ extension NamedNode {
 
     /// Encodes the node as row values. The first has the metadata and up to 1,024 block hashes, and the others have the remaining
     /// hashes.
-    func parts(_ id: UInt64) -> [[UInt8]] {
+    func encodedParts(_ id: UInt64) -> [[UInt8]] {
         var first = node
         var rest: [[UInt8]] = []
         if node.content.count > NamedNode.partBytes {
@@ -141,7 +141,7 @@ extension NamedNode {
             $0.parent == $1.parent ? $0.name.lexicographicallyPrecedes($1.name) : $0.parent < $1.parent
         }
         let items = sorted.map { CBOR.array([.unsigned($0.parent), .bytes($0.name)]) }
-        return [CBOR.array([first.item(id), .array(items)]).encoded()] + rest
+        return [CBOR.array([first.cbor(id), .array(items)]).encoded()] + rest
     }
 
     init(parts: [[UInt8]]) throws(CBORError) {
@@ -152,7 +152,7 @@ extension NamedNode {
         for item in try fields.array(1) {
             let pair = try CBORFields(array: item, of: "name")
             let name = try Name(parent: pair.unsigned(0), name: pair.bytes(1))
-            try pair.require(SnapshotIndex.isName(name.name))
+            try pair.require(SnapshotIndex.isValidPathComponent(name.name))
             names.insert(name)
         }
     }

@@ -16,7 +16,7 @@ import SystemIO
 
 final class PagedIndex {
     /// The error for a page that is missing or doesn't match its hash.
-    struct Damaged: Error, CustomStringConvertible {
+    struct CorruptionError: Error, CustomStringConvertible {
         let path: String
         var description: String { "the snapshot index file \(path) is damaged" }
     }
@@ -55,7 +55,7 @@ final class PagedIndex {
         if bytes == nil, case let code = errno, code != ENOENT {
             throw CommandError("cannot read \(path): \(errorText(code))", fix: "check its disk")
         }
-        guard let bytes, PagedIndex.hash(bytes) == hash else { throw Damaged(path: path) }
+        guard let bytes, PagedIndex.hash(bytes) == hash else { throw CorruptionError(path: path) }
         return bytes
     }
 
@@ -75,7 +75,7 @@ final class PagedIndex {
             page.rows.last?.key == reference.key
         else {
             _ = try bytes(of: reference.value)
-            throw Damaged(path: path(of: reference.value))
+            throw CorruptionError(path: path(of: reference.value))
         }
         if cache.count >= PagedIndex.cachedPagesMaximum { cache = [:] }
         cache[reference.value] = page
@@ -114,7 +114,7 @@ final class PagedIndex {
 
     private func decode(_ parts: [[UInt8]]) throws -> NamedNode? {
         guard !parts.isEmpty else { return nil }
-        do { return try NamedNode(parts: parts) } catch { throw Damaged(path: directory + "/pages") }
+        do { return try NamedNode(parts: parts) } catch { throw CorruptionError(path: directory + "/pages") }
     }
 
     /// Calls `body` with each node stored in the pages, ignoring pending changes.
@@ -157,7 +157,7 @@ final class PagedIndex {
     func set(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
 
     /// Modifies the node `id` with `body`. Does nothing if the node doesn't exist.
-    func change(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
+    func updateNode(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
         // Remove the node from `pending` during the change, to avoid copy-on-write of its arrays.
         guard var named = try node(id) else { return }
         pending[id] = nil
@@ -174,10 +174,10 @@ final class PagedIndex {
         for id in pending.keys.sorted() {
             let old = try parts(of: id)
             let named = pending[id] ?? nil
-            let new = named?.parts(id) ?? []
+            let new = named?.encodedParts(id) ?? []
             guard old != new else { continue }
-            if let former = try decode(old) { root.count(former, isAdded: false) }
-            if let named { root.count(named, isAdded: true) }
+            if let former = try decode(old) { root.updateTotals(former, isAdded: false) }
+            if let named { root.updateTotals(named, isAdded: true) }
             for part in 0..<max(old.count, new.count) {
                 let value = part < new.count ? new[part] : nil
                 if part >= old.count || old[part] != value {
@@ -218,7 +218,7 @@ final class PagedIndex {
             guard let value else { return }
             unfinished.rows.append(IndexPage.Row(key: key, value: value))
             unfinishedBytes += value.count + 8
-            let ends = PagedIndex.draw(key, level) % PagedIndex.pageBytesAverage < value.count + 8
+            let ends = PagedIndex.boundaryHash(key, level) % PagedIndex.pageBytesAverage < value.count + 8
             if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try finish() }
         }
         var next = 0
@@ -249,7 +249,7 @@ final class PagedIndex {
     }
 
     /// Returns a deterministic pseudo-random hash of `key`, used to choose page boundaries. Uses the final steps of SplitMix64.
-    private static func draw(_ key: IndexPage.Key, _ level: UInt64) -> UInt64 {
+    private static func boundaryHash(_ key: IndexPage.Key, _ level: UInt64) -> UInt64 {
         var number = key.node &+ (2 &* key.part &+ level &+ 1) &* 0x9e37_79b9_7f4a_7c15
         number = (number ^ (number >> 30)) &* 0xbf58_476d_1ce4_e5b9
         number = (number ^ (number >> 27)) &* 0x94d0_49bb_1331_11eb
@@ -276,7 +276,7 @@ extension PagedIndex {
     }
 
     /// Builds the unpaged index, with the full directory tree of each volume.
-    func whole() throws -> SnapshotIndex {
+    func unpagedIndex() throws -> SnapshotIndex {
         var index = SnapshotIndex()
         var children: [UInt64: [(name: [UInt8], node: UInt64)]] = [:]
         var names = root.volumes.count
@@ -287,7 +287,7 @@ extension PagedIndex {
         }
         for (name, id) in root.volumes.sorted(by: { $0.key < $1.key }) {
             guard let type = index.nodes[id]?.type, type == S_IFDIR || type == S_IFREG else {
-                throw Damaged(path: directory + "/index")
+                throw CorruptionError(path: directory + "/index")
             }
             index.entries.append(SnapshotIndex.Entry(parent: nil, name: Array(name.utf8), node: id))
         }
@@ -302,7 +302,7 @@ extension PagedIndex {
                 above = index.entries[known].parent
             }
             guard above == nil else { continue }
-            guard index.entries.count <= 16 * names else { throw Damaged(path: directory + "/index") }
+            guard index.entries.count <= 16 * names else { throw CorruptionError(path: directory + "/index") }
             for child in found {
                 index.entries.append(
                     SnapshotIndex.Entry(parent: position, name: child.name, node: child.node))

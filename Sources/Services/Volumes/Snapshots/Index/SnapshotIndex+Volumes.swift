@@ -1,6 +1,6 @@
 extension SnapshotIndex {
     /// Returns the part of the index that covers the given volumes, which are named without their namespace.
-    func only(volumes names: [[UInt8]]) -> SnapshotIndex {
+    func subset(volumes names: [[UInt8]]) -> SnapshotIndex {
         var part = SnapshotIndex()
         var positions: [Int: Int] = [:]
         for (position, entry) in entries.enumerated()

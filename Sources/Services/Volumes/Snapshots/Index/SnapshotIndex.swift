@@ -80,7 +80,7 @@ package struct SnapshotIndex: Equatable {
     }
 
     /// Returns whether `name` is a valid single path component.
-    static func isName(_ name: [UInt8]) -> Bool {
+    static func isValidPathComponent(_ name: [UInt8]) -> Bool {
         (1...255).contains(name.count) && memchr(name, 0, name.count) == nil
             && memchr(name, 47, name.count) == nil
             && (name.count > 2 || name != [46] && name != [46, 46])
@@ -97,7 +97,7 @@ extension SnapshotIndex {
                 .unsigned(entry.node),
             ])
         }
-        let files = nodes.sorted { $0.key < $1.key }.map { $0.value.item($0.key) }
+        let files = nodes.sorted { $0.key < $1.key }.map { $0.value.cbor($0.key) }
         return CBOR.array([.array(names), .array(files)]).encoded()
     }
 
@@ -114,7 +114,9 @@ extension SnapshotIndex {
         let fields = try CBORFields(array: item, of: "name")
         let name = try fields.bytes(1)
         let id = try fields.unsigned(2)
-        guard let node = nodes[id], SnapshotIndex.isName(name) else { throw .unexpected(field: "name") }
+        guard let node = nodes[id], SnapshotIndex.isValidPathComponent(name) else {
+            throw .unexpected(field: "name")
+        }
         if fields[0] == .null, node.isFile || node.type == S_IFDIR {
             return entries.append(Entry(parent: nil, name: name, node: id))
         }
@@ -126,7 +128,7 @@ extension SnapshotIndex {
 }
 
 extension SnapshotIndex.Node {
-    func item(_ id: UInt64) -> CBOR {
+    func cbor(_ id: UInt64) -> CBOR {
         .array([
             .unsigned(id), .unsigned(UInt64(mode)), .unsigned(UInt64(user)), .unsigned(UInt64(group)),
             .unsigned(modified), .unsigned(UInt64(size)), .bytes(content),

@@ -18,7 +18,7 @@ struct PauseForecast {
 
     init(limit: Int) { milliseconds = limit }
 
-    mutating func note(_ id: UInt64, named name: [UInt8], on device: dev_t, took time: Int) {
+    mutating func recordReadTime(_ id: UInt64, named name: [UInt8], on device: dev_t, took time: Int) {
         guard time > 0 else { return }
         reads[id] = (device, time)
         if time > slowest?.milliseconds ?? 0 { slowest = (String(decoding: name, as: UTF8.self), time) }
@@ -39,7 +39,7 @@ struct PauseForecast {
 
     /// Returns an error if the estimate exceeds twice the pause limit. A smaller excess is worth trying, because reads are faster
     /// while the programs are paused.
-    func overrun(cloning cloned: Set<UInt64>) -> CommandError? {
+    func overrunError(cloning cloned: Set<UInt64>) -> CommandError? {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(

@@ -46,13 +46,14 @@ struct ScanServer {
     func run() {
         // Time out while waiting for the first session, because the job that started this process may have been killed.
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: 10_000) == .ready,
-            var session = ScanServer.receive()
+            var session = ScanServer.receiveSession()
         else { return }
         let inode = socketInode
         let scan = SnapshotScan(into: directory, of: roots, .init(keepsContent: mode != .live))
         while serve(scan, FramedStream(descriptor: session[0])), mode == .stay, scan.isWatching {
             for descriptor in session { close(descriptor) }
-            guard awaitSession(scan.tree.watch, inode), let next = ScanServer.receive(), socketInode == inode
+            guard awaitSession(scan.tree.watch, inode), let next = ScanServer.receiveSession(),
+                socketInode == inode
             else {
                 return
             }
@@ -60,7 +61,7 @@ struct ScanServer {
         }
     }
 
-    private static func receive() -> [Int32]? {
+    private static func receiveSession() -> [Int32]? {
         var descriptors: [Int32] = [-1, -1]
         var byte: UInt8 = 0
         var count = 0
@@ -105,7 +106,7 @@ struct ScanServer {
                     answer = .blocks(try scan.read(blocks.map { Int(clamping: $0) }, of: node))
                 case .state, .blocks, .failure: return false
                 }
-            } catch is SnapshotScan.Late {
+            } catch is SnapshotScan.DeadlineExceeded {
                 outcome = .late
             } catch {
                 try? stream.send(ScanMessage.failure(CommandError(error)).encoded())
@@ -114,14 +115,15 @@ struct ScanServer {
             try? stream.send(
                 (answer
                     ?? .state(
-                        outcome, isWatching: scan.isWatching, obstacle: scan.obstacle, overrun: scan.overrun))
+                        outcome, isWatching: scan.isWatching, obstacle: scan.obstacle,
+                        overrun: scan.overrunError))
                     .encoded())
         }
         return isSaved
     }
 
     /// Serves an agent of release 0.2.0, which starts this release's worker as soon as it is installed, and expects an unpaged index.
-    static func serveFormerAgent(_ directory: String, _ volumes: [String]) {
+    static func serveLegacyAgent(_ directory: String, _ volumes: [String]) {
         mkdir(directory + "/pages", 0o700)
         let roots = volumes.map { SnapshotRoot(name: String($0.split(separator: "/").last ?? ""), path: $0) }
         let scan = SnapshotScan(into: directory, of: roots, .init(watchedNodesMinimum: .max))
@@ -135,9 +137,10 @@ struct ScanServer {
                     if try scan.run(pass) { answer = .unsigned(ScanMessage.Outcome.changed.rawValue) }
                 } else {
                     try scan.save()
-                    try FileBytes.overwrite(directory + "/index", with: try scan.tree.index.whole().encoded())
+                    try FileBytes.overwrite(
+                        directory + "/index", with: try scan.tree.index.unpagedIndex().encoded())
                 }
-            } catch is SnapshotScan.Late {
+            } catch is SnapshotScan.DeadlineExceeded {
                 answer = .unsigned(ScanMessage.Outcome.late.rawValue)
             } catch { answer = .texts([CommandError(error).what, CommandError(error).fix]) }
             try? stream.send(answer.encoded())

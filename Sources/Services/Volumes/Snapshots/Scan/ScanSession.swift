@@ -35,7 +35,7 @@ final class ScanSession {
         // Tie the worker's lifetime to the parent process, which is the agent, because each copy round runs as a separate job.
         let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
         defer { if agent >= 0 { close(agent) } }
-        let lasting = agent < 0 ? nil : lastingSockets()
+        let lasting = agent < 0 ? nil : makePersistentSockets()
         if lasting == nil, mode == .stay { mode = .once }
         guard let (own, other) = lasting ?? Socket.pair(.packets, isBlocking: true) else {
             throw CommandError(
@@ -57,7 +57,7 @@ final class ScanSession {
         if let process { ChildProcess.wait(for: process) }
     }
 
-    private func lastingSockets() -> (Int32, Int32)? {
+    private func makePersistentSockets() -> (Int32, Int32)? {
         guard let bound = Socket.bound(to: socketPath, .datagrams, isBlocking: true) else { return nil }
         if let own = Socket.connected(to: socketPath, .datagrams, isBlocking: true) { return (own, bound) }
         close(bound)
@@ -77,31 +77,34 @@ final class ScanSession {
         // Ignore a failure here, because it causes the stream to close, which the next request detects.
         mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
         close(other.descriptor)
-        _ = try ask(.begin(roots))
+        _ = try sendRequest(.begin(roots))
     }
 
     /// Runs a scan pass in the worker.
     ///
     /// - Parameter deadline: the end of the pause, from `MonotonicTime.millisecondsExcludingSuspend`, or nil if the programs aren't paused.
-    func pass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
+    func runPass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
         // If no program is running, as in a move's last pass, there is time for a full scan instead of trusting the watches.
         let pass = SnapshotScan.Pass(
             mapped: writers.mappedFiles(),
-            open: isWatching ? OpenFiles.written(by: writers.processes()) : nil,
+            open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.processes()) : nil,
             deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds)
-        guard case .state(let outcome, _, _, _) = try ask(.pass(pass)) else { throw ScanSession.ended }
+        guard case .state(let outcome, _, _, _) = try sendRequest(.pass(pass)) else {
+            throw ScanSession.ended
+        }
         return outcome
     }
 
     func save() throws {
-        _ = try ask(.save)
+        _ = try sendRequest(.save)
         isSaved = true
     }
 
     /// Reads the current contents of a file's blocks directly from the volume.
     func read(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
-        guard case .blocks(let contents) = try ask(.read(node: node, blocks: blocks.map { UInt64($0) }))
+        guard
+            case .blocks(let contents) = try sendRequest(.read(node: node, blocks: blocks.map { UInt64($0) }))
         else {
             throw ScanSession.ended
         }
@@ -111,7 +114,7 @@ final class ScanSession {
     private static let ended = CommandError(
         "cannot snapshot the volume: the process that reads it exited", fix: "see mesh check")
 
-    private func ask(_ request: ScanMessage) throws -> ScanMessage {
+    private func sendRequest(_ request: ScanMessage) throws -> ScanMessage {
         try? stream.send(request.encoded())
         guard let answer = try? ScanMessage(canonical: try stream.receive(atMost: ScanMessage.bytesMaximum))
         else {

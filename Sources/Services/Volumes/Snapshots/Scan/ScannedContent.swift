@@ -40,7 +40,7 @@ final class ScannedContent {
         unhashed[id, default: []].formUnion(min(old.size, node.size) / SnapshotIndex.blockBytes..<node.blocks)
     }
 
-    private static var unreadable: CommandError {
+    private static var readError: CommandError {
         CommandError("cannot read a file in the volume: \(errorText(errno))", fix: "check its disk")
     }
 
@@ -62,7 +62,7 @@ final class ScannedContent {
             let wanted = min(ScannedContent.chunkBytes, size - offset)
             let count = pread(file, live, wanted, offset)
             guard count >= 0, pread(copy, kept, count, offset) == count else {
-                throw ScannedContent.unreadable
+                throw ScannedContent.readError
             }
             for start in stride(from: 0, to: count, by: block) {
                 let length = min(block, count - start)
@@ -86,7 +86,7 @@ final class ScannedContent {
         for id in unhashed.keys.sorted() {
             let file = open(SnapshotStore.file(id, in: index.directory), O_RDONLY | O_CLOEXEC)
             defer { if file >= 0 { close(file) } }
-            try index.change(id) { named in
+            try index.updateNode(id) { named in
                 for block in unhashed[id]?.sorted() ?? [] where named.node.isFile && block < named.node.blocks
                 {
                     try step()
@@ -109,7 +109,7 @@ final class ScannedContent {
     /// Clones `source` into `target` with the `FICLONE` ioctl.
     static func clone(_ source: Int32, to target: Int32) -> Bool { ioctl(target, 0x4004_9409, source) == 0 }
 
-    private func namelessFile() -> SnapshotFile? {
+    private func makeUnlinkedFile() -> SnapshotFile? {
         let path = index.directory + "/clone"
         defer { unlink(path) }
         return try? SnapshotFile(path, O_RDWR | O_CREAT | O_TRUNC)
@@ -118,7 +118,7 @@ final class ScannedContent {
     /// The store's device if its file system supports cloning, or nil otherwise.
     lazy var cloningDevice: dev_t? = {
         var status = stat()
-        guard let one = namelessFile(), let other = namelessFile() else { return nil }
+        guard let one = makeUnlinkedFile(), let other = makeUnlinkedFile() else { return nil }
         defer { withExtendedLifetime((one, other)) {} }
         return makeClone(one.descriptor, other.descriptor) && fstat(one.descriptor, &status) == 0
             ? status.st_dev : nil
@@ -129,7 +129,7 @@ final class ScannedContent {
     /// - Returns: false if the file can't be cloned.
     func clone(_ file: Int32, size: Int, for id: UInt64) -> Bool {
         clones[id] = nil
-        guard let clone = namelessFile(), makeClone(file, clone.descriptor) else { return false }
+        guard let clone = makeUnlinkedFile(), makeClone(file, clone.descriptor) else { return false }
         clones[id] = (clone, size)
         return true
     }
@@ -165,7 +165,7 @@ final class ScannedContent {
     func read(_ block: Int, of file: Int32?, as node: SnapshotIndex.Node) throws -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: node.length(of: block))
         if let file, pread(file, &bytes, bytes.count, block * SnapshotIndex.blockBytes) < 0 {
-            throw ScannedContent.unreadable
+            throw ScannedContent.readError
         }
         return bytes
     }

@@ -70,7 +70,7 @@ final class ScannedTree {
             }
         }
         try index.forEachNode { id, named in
-            settle(id, at: known[id])
+            setStamp(id, at: known[id])
             if named.node.type == S_IFDIR { _ = directory(id) }
             for name in named.names { directory(name.parent).children[name.name] = id }
         }
@@ -94,16 +94,16 @@ final class ScannedTree {
     /// Records whether a node is up to date.
     ///
     /// - Parameter stamp: the node's change time, or nil if the node must be read again.
-    func settle(_ id: UInt64, at stamp: UInt64?) {
+    func setStamp(_ id: UInt64, at stamp: UInt64?) {
         stamps[id] = stamp
         if stamp == nil { unsettled.insert(id) } else { unsettled.remove(id) }
     }
 
     /// Adds or replaces a node, and marks it as not up to date. The node's type may change, because inode numbers are reused.
-    func describe(_ id: UInt64, as node: SnapshotIndex.Node) throws {
+    func setNode(_ id: UInt64, as node: SnapshotIndex.Node) throws {
         let former = try self.node(id)
         index.set(id, to: NamedNode(node: node, names: former?.names ?? []))
-        settle(id, at: nil)
+        setStamp(id, at: nil)
         if former?.node.isFile == true, !node.isFile { removed.insert(id) }
         if node.type != S_IFDIR { try forget(directory: id) }
     }
@@ -116,7 +116,7 @@ final class ScannedTree {
     ///   - parent: the directory's node, or nil for a volume's root.
     ///   - id: the node, or nil to remove the entry.
     /// - Returns: whether the entry changed.
-    func name(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws -> Bool {
+    func setEntry(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws -> Bool {
         let former: UInt64?
         if let parent {
             guard let directory = directories[parent] else {
@@ -127,8 +127,8 @@ final class ScannedTree {
             guard former != id else { return false }
             directory.children[name] = id
             let entry = NamedNode.Name(parent: parent, name: name)
-            if let former { try index.change(former) { $0.names.remove(entry) } }
-            if let id { try index.change(id) { $0.names.insert(entry) } }
+            if let former { try index.updateNode(former) { $0.names.remove(entry) } }
+            if let id { try index.updateNode(id) { $0.names.insert(entry) } }
         } else {
             let volume = String(decoding: name, as: UTF8.self)
             former = index.root.volumes[volume]
@@ -142,14 +142,14 @@ final class ScannedTree {
     /// Removes all of a directory's entries from the tree, and removes its watch.
     func forget(directory id: UInt64) throws {
         guard let directory = directories[id] else { return }
-        for child in Array(directory.children.keys) { _ = try name(child, in: id, is: nil) }
+        for child in Array(directory.children.keys) { _ = try setEntry(child, in: id, is: nil) }
         watch?.remove(directory.watch, of: id)
         directories[id] = nil
     }
 
     /// Removes the nodes that have lost their last name. Nodes with remaining names are rechecked, because they may have been
     /// written through the lost name.
-    func collect(_ step: () throws -> Void) throws {
+    func removeUnreferencedNodes(_ step: () throws -> Void) throws {
         while !unnamed.isEmpty {
             for id in unnamed {
                 try step()
@@ -171,7 +171,7 @@ final class ScannedTree {
     // MARK: Persistence
 
     /// Invalidates the stamps file until the next `save`. Must be called before the store is modified.
-    func open() throws {
+    func beginModification() throws {
         guard isSaved else { return }
         guard rename(stampsFile, voidFile) == 0 || errno == ENOENT else {
             throw DiskSpace.writeError(voidFile)

@@ -12,7 +12,7 @@ import HostSupport
 
 extension SnapshotScan {
     /// A file descriptor that a pass has opened, with the length of its path. Closed on deinitialization.
-    private final class Opened {
+    private final class OpenedFile {
         let descriptor: Int32
         let pathBytes: Int
 
@@ -37,8 +37,8 @@ extension SnapshotScan {
             if attempt == 0 { try visitRoots() }
             repeat {
                 while try visitDirtyNames() {}
-                try tree.collect(step)
-            } while try listSuspects()
+                try tree.removeUnreferencedNodes(checkDeadline)
+            } while try queueSuspects()
             if dirty.keys.allSatisfy({ tree.directories[$0] == nil }) { return true }
         }
         return false
@@ -48,7 +48,7 @@ extension SnapshotScan {
     private func visitDirtyNames() throws -> Bool {
         var hasVisited = false
         for id in dirty.keys.sorted() {
-            try step()
+            try checkDeadline()
             if tree.directories[id] != nil {
                 guard let directory = try open(id) else { continue }
                 defer { withExtendedLifetime(directory) {} }
@@ -64,10 +64,10 @@ extension SnapshotScan {
     }
 
     /// Queues one name of each suspect node for a visit, and returns whether any name was queued.
-    private func listSuspects() throws -> Bool {
+    private func queueSuspects() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {
-            try step()
+            try checkDeadline()
             guard let name = try tree.node(id)?.names.first else { continue }
             dirty[name.parent, default: []].insert(name.name)
             hasListed = true
@@ -77,17 +77,17 @@ extension SnapshotScan {
     }
 
     /// Opens a directory or regular file through the paths recorded for it. Returns nil if none of them still leads to the node.
-    private func open(_ id: UInt64, beneath passed: Set<UInt64> = []) throws -> Opened? {
-        func checked(_ name: [UInt8], in above: Int32, pathBytes: Int) -> Opened? {
+    private func open(_ id: UInt64, beneath passed: Set<UInt64> = []) throws -> OpenedFile? {
+        func checked(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
             var status = stat()
             // Check the file type before opening, so that a device is never opened.
             guard fstatat(above, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
-                identity(status) == id,
+                nodeID(status) == id,
                 status.st_mode & S_IFMT == (tree.directories[id] == nil ? S_IFREG : S_IFDIR),
                 case let file = openat(above, name.nulTerminated, SnapshotScan.readFlags), file >= 0
             else { return nil }
-            let opened = Opened(file, pathBytes: pathBytes)
-            return fstat(file, &status) == 0 && identity(status) == id ? opened : nil
+            let opened = OpenedFile(file, pathBytes: pathBytes)
+            return fstat(file, &status) == 0 && nodeID(status) == id ? opened : nil
         }
         if let volume = tree.index.root.volumes.first(where: { $0.value == id })?.key,
             let path = places[volume]

@@ -18,7 +18,7 @@ import SystemIO
 
 final class SnapshotScan {
     /// The error thrown when a pass exceeds its deadline.
-    struct Late: Error {}
+    struct DeadlineExceeded: Error {}
 
     struct Pass: Equatable {
         /// Inode numbers of the files that programs have mapped for writing.
@@ -98,15 +98,15 @@ final class SnapshotScan {
     }
 
     /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
-    var overrun: CommandError? { forecast.overrun(cloning: clonable) }
+    var overrunError: CommandError? { forecast.overrunError(cloning: clonable) }
 
     /// Runs one pass, and returns whether anything may have changed since the last pass.
     func run(_ pass: Pass) throws -> Bool {
         self.pass = pass
         (hasChanged, fresh, visits) = (false, [], 0)
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
-        try tree.open()
-        try content.copyClones(step)
+        try tree.beginModification()
+        try content.copyClones(checkDeadline)
         if pass.deadline == nil {
             forecast = PauseForecast(limit: settings.pauseMilliseconds(pass.pauseSeconds))
         }
@@ -124,8 +124,8 @@ final class SnapshotScan {
     /// Hashes the blocks that have changed, and writes the index.
     func save() throws {
         pass.deadline = nil
-        try content.copyClones(step)
-        try content.hashCopies(step)
+        try content.copyClones(checkDeadline)
+        try content.hashCopies(checkDeadline)
         try tree.save()
     }
 
@@ -134,7 +134,7 @@ final class SnapshotScan {
         let former = (places, mounts)
         for root in roots {
             // Resolve the root's path, because the volume's owner may have made it a symbolic link.
-            guard let real = realpath(root.path, nil) else { throw SnapshotScan.vanished(root) }
+            guard let real = realpath(root.path, nil) else { throw SnapshotScan.missingRootError(root) }
             places[root.name] = String(cString: real)
             free(real)
         }
@@ -151,7 +151,7 @@ final class SnapshotScan {
         // Also recheck the files that were open at the last pass, which may have been written and closed under a name that they
         // no longer have.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
-            for device in devices.indices { tree.suspects.insert(SnapshotScan.identity(inode, on: device)) }
+            for device in devices.indices { tree.suspects.insert(SnapshotScan.nodeID(inode, on: device)) }
         }
         formerlyOpen = pass.open ?? []
         visitsAll = false
@@ -171,7 +171,7 @@ final class SnapshotScan {
         for (id, directory) in tree.directories where directory.pass != number {
             try tree.forget(directory: id)
         }
-        try tree.collect(step)
+        try tree.removeUnreferencedNodes(checkDeadline)
         if tree.watch == nil { tree.suspects = [] }
         if tree.watch != nil, pass.open != nil {
             trustedUntil = MonotonicTime.millisecondsExcludingSuspend() + settings.trustMilliseconds
@@ -180,25 +180,25 @@ final class SnapshotScan {
 
     func visitRoots() throws {
         for name in tree.index.root.volumes.keys where places[name] == nil {
-            try note(Array(name.utf8), in: nil, is: nil)
+            try recordEntry(Array(name.utf8), in: nil, is: nil)
         }
         for root in roots {
             let path = Array((places[root.name] ?? root.path).utf8)
             try visit(path, as: Array(root.name.utf8), in: AT_FDCWD, parent: nil, pathBytes: 0)
-            guard tree.index.root.volumes[root.name] != nil else { throw SnapshotScan.vanished(root) }
+            guard tree.index.root.volumes[root.name] != nil else { throw SnapshotScan.missingRootError(root) }
         }
     }
 
-    private static func vanished(_ root: SnapshotRoot) -> CommandError {
+    private static func missingRootError(_ root: SnapshotRoot) -> CommandError {
         CommandError(
             "the volume \(root.name) has no directory or file at \(root.path)",
             fix: "check that its disk is mounted")
     }
 
-    /// Throws `Late` if the deadline has passed, and periodically drains the watch events. Called between units of work.
-    func step() throws {
+    /// Throws `DeadlineExceeded` if the deadline has passed, and periodically drains the watch events. Called between units of work.
+    func checkDeadline() throws {
         let now = MonotonicTime.millisecondsExcludingSuspend()
-        if let deadline = pass.deadline, now >= deadline { throw Late() }
+        if let deadline = pass.deadline, now >= deadline { throw DeadlineExceeded() }
         guard now >= drainAt else { return }
         drainAt = now + 20
         tree.watch?.drain()
@@ -206,63 +206,65 @@ final class SnapshotScan {
 
     // MARK: Visiting a directory entry
 
-    private func note(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws {
-        if try tree.name(name, in: parent, is: id) { hasChanged = true }
+    private func recordEntry(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws {
+        if try tree.setEntry(name, in: parent, is: id) { hasChanged = true }
     }
 
     func visit(_ path: [UInt8], as name: [UInt8], in above: Int32, parent: UInt64?, pathBytes: Int) throws {
-        try step()
+        try checkDeadline()
         guard pathBytes < SnapshotScan.pathBytesMaximum else {
             throw CommandError("a path in the volume is longer than \(pathBytes) bytes", fix: "shorten it")
         }
         if pass.deadline == nil, tree.index.pending.count >= SnapshotScan.pendingNodesMaximum {
-            try content.hashCopies(step)
+            try content.hashCopies(checkDeadline)
             try tree.flush()
         }
         visits += 1
         var status = stat()
         let text = path.nulTerminated
         guard fstatat(above, text, &status, AT_SYMLINK_NOFOLLOW) == 0 else {
-            return try missed(name, in: parent)
+            return try handleReadFailure(name, in: parent)
         }
         let type = status.st_mode & S_IFMT
         // Skip sockets and devices, because their programs recreate them.
         guard type == S_IFREG || type == S_IFDIR || parent != nil && (type == S_IFLNK || type == S_IFIFO)
         else {
-            return try note(name, in: parent, is: nil)
+            return try recordEntry(name, in: parent, is: nil)
         }
         var file: Int32 = -1
         defer { if file >= 0 { close(file) } }
-        if type == S_IFDIR || type == S_IFREG && !isKnown(status) {
+        if type == S_IFDIR || type == S_IFREG && !isUpToDate(status) {
             file = openat(above, text, SnapshotScan.readFlags)
-            guard file >= 0, fstat(file, &status) == 0 else { return try missed(name, in: parent) }
-            guard status.st_mode & S_IFMT == type else { return try missed(name, in: parent, code: ENOENT) }
+            guard file >= 0, fstat(file, &status) == 0 else { return try handleReadFailure(name, in: parent) }
+            guard status.st_mode & S_IFMT == type else {
+                return try handleReadFailure(name, in: parent, code: ENOENT)
+            }
         }
-        let id = identity(status)
+        let id = nodeID(status)
         if parent == nil, type == S_IFDIR {
             try updateRoot(id, status, file)
-        } else if !isKnown(status) {
+        } else if !isUpToDate(status) {
             var target = [UInt8](repeating: 0, count: type == S_IFLNK ? Int(PATH_MAX) : 0)
             if type == S_IFLNK {
                 let count = readlinkat(above, text, &target, target.count)
-                guard count > 0 else { return try missed(name, in: parent) }
+                guard count > 0 else { return try handleReadFailure(name, in: parent) }
                 target = Array(target[..<count])
             }
             try update(id, status, file, target: target, as: name, in: parent)
         }
-        try note(name, in: parent, is: id)
-        if type == S_IFDIR { try list(id, file, pathBytes: pathBytes) }
+        try recordEntry(name, in: parent, is: id)
+        if type == S_IFDIR { try visitEntries(id, file, pathBytes: pathBytes) }
     }
 
     static let readFlags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC
 
-    private func isKnown(_ status: stat) -> Bool {
-        tree.stamps[identity(status)] == SnapshotScan.nanoseconds(status.st_ctim)
+    private func isUpToDate(_ status: stat) -> Bool {
+        tree.stamps[nodeID(status)] == SnapshotScan.nanoseconds(status.st_ctim)
             && !pass.mapped.contains(UInt64(status.st_ino))
     }
 
     /// Visits a directory's entries, unless this is an incremental pass and its watch has covered all changes.
-    private func list(_ id: UInt64, _ file: Int32, pathBytes: Int) throws {
+    private func visitEntries(_ id: UInt64, _ file: Int32, pathBytes: Int) throws {
         let directory = tree.directory(id)
         if let watch = tree.watch, case let added = try watch.add(file, as: id), added != directory.watch {
             watch.remove(directory.watch, of: id)
@@ -274,7 +276,7 @@ final class SnapshotScan {
         if !directory.children.isEmpty {
             let present = Set(names)
             for child in directory.children.keys.filter({ !present.contains($0) }) {
-                try note(child, in: id, is: nil)
+                try recordEntry(child, in: id, is: nil)
             }
         }
         for child in names {
@@ -284,10 +286,10 @@ final class SnapshotScan {
     }
 
     /// Handles a failure to read an entry. Treats a file that was just removed or replaced as a change, and throws for any other error.
-    private func missed(_ name: [UInt8], in parent: UInt64?, code: Int32 = errno) throws {
+    private func handleReadFailure(_ name: [UInt8], in parent: UInt64?, code: Int32 = errno) throws {
         hasChanged = true
         guard ![ENOENT, ELOOP, EINVAL, ENXIO].contains(code) else {
-            return try note(name, in: parent, is: nil)
+            return try recordEntry(name, in: parent, is: nil)
         }
         throw CommandError(
             "cannot read \(String(decoding: name, as: UTF8.self)) in the volume: \(errorText(code))",
@@ -295,14 +297,14 @@ final class SnapshotScan {
     }
 
     /// Returns a file's node id, which is based on its inode number so that a renamed file isn't copied again.
-    func identity(_ status: stat) -> UInt64 {
+    func nodeID(_ status: stat) -> UInt64 {
         var device = 0
         while device < devices.count, devices[device] != status.st_dev { device += 1 }
         if device == devices.count { devices.append(status.st_dev) }
-        return SnapshotScan.identity(UInt64(status.st_ino), on: device)
+        return SnapshotScan.nodeID(UInt64(status.st_ino), on: device)
     }
 
-    private static func identity(_ inode: UInt64, on device: Int) -> UInt64 { inode ^ UInt64(device) << 56 }
+    private static func nodeID(_ inode: UInt64, on device: Int) -> UInt64 { inode ^ UInt64(device) << 56 }
 
     // MARK: Updating a node
 
@@ -313,7 +315,7 @@ final class SnapshotScan {
     }
 
     /// Returns whether `time` is old enough to be trusted. Requires three seconds if the file system may store only whole seconds.
-    private func isSettled(_ time: timespec) -> Bool {
+    private func isOldEnoughToTrust(_ time: timespec) -> Bool {
         SnapshotScan.nanoseconds(time) + (time.tv_nsec == 0 ? 3_000_000_000 : settings.settlingNanoseconds)
             < begun
     }
@@ -324,8 +326,10 @@ final class SnapshotScan {
         node.attributes.removeAll { $0.name.elementsEqual(SnapshotRoot.marker.utf8) }
         guard try tree.stamps[id] != node.modified || tree.node(id)?.node != node else { return }
         hasChanged = true
-        try tree.describe(id, as: node)
-        if isSettled(status.st_mtim) || isSettled(status.st_ctim) { tree.settle(id, at: node.modified) }
+        try tree.setNode(id, as: node)
+        if isOldEnoughToTrust(status.st_mtim) || isOldEnoughToTrust(status.st_ctim) {
+            tree.setStamp(id, at: node.modified)
+        }
     }
 
     private func update(
@@ -344,21 +348,21 @@ final class SnapshotScan {
                 node.content = try content.hashes(of: file, as: node)
             }
         }
-        try tree.describe(id, as: node)
+        try tree.setNode(id, as: node)
         // Record the node's name before copying, during which the pass may run out of time.
-        try note(name, in: parent, is: id)
+        try recordEntry(name, in: parent, is: id)
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         if node.isFile, settings.keepsContent,
             pass.deadline == nil || !clonable.contains(id) || !content.clone(file, size: node.size, for: id)
         {
-            try content.copy(file, size: node.size, to: id, step)
+            try content.copy(file, size: node.size, to: id, checkDeadline)
         }
-        if isSettled(status.st_ctim), !isMapped {
-            tree.settle(id, at: SnapshotScan.nanoseconds(status.st_ctim))
+        if isOldEnoughToTrust(status.st_ctim), !isMapped {
+            tree.setStamp(id, at: SnapshotScan.nanoseconds(status.st_ctim))
         } else {
             fresh.insert(id)
             guard pass.deadline == nil else { return }
-            forecast.note(
+            forecast.recordReadTime(
                 id, named: name, on: status.st_dev, took: MonotonicTime.millisecondsExcludingSuspend() - begin
             )
         }

@@ -36,7 +36,7 @@ struct CopyReceiver {
     private var nextFile: String { store.directory + "/next" }
     private var journalFile: String { store.directory + "/journal" }
     private var unfinishedFile: String { store.directory + "/unfinished" }
-    private var empty: PagedIndex { PagedIndex(in: store.directory) }
+    private var emptyIndex: PagedIndex { PagedIndex(in: store.directory) }
 
     /// - Parameter volumes: as `NAMESPACE/NAME`.
     init(of volumes: [String], in store: SnapshotStore) {
@@ -48,7 +48,7 @@ struct CopyReceiver {
     ///
     /// - Parameter willCommit: called once everything has arrived, while the store still holds the older snapshot.
     func receive(_ digest: [UInt8], over link: some SnapshotLink, willCommit: () throws -> Void = {}) throws {
-        try replay()
+        try replayJournal()
         let held = try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)
         guard held.map({ BLAKE2b.hash($0) }) != digest else { return }
         try link.send(HostMessage.morePages.encoded())
@@ -59,13 +59,13 @@ struct CopyReceiver {
         // Detect the unpaged index that release 0.2.0 sends, which is a CBOR array of arrays.
         if bytes.count > 1, bytes[1] >> 5 == 4 {
             let whole = try SnapshotIndex(canonical: bytes)
-            try begin(with: whole.volumes)
+            try beginTransfer(with: whole.volumes)
             try DiskSpace.requireSpace(2 * bytes.count, at: store.directory)
             new = try PagedIndex(whole, in: store.directory)
         } else if case .root(let root, let draft) = try HostMessage(canonical: bytes) {
             new = PagedIndex(try IndexRoot(canonical: root), in: store.directory)
             guard new.digest == digest else { throw HostMessage.unexpected }
-            try begin(with: Array(new.root.volumes.keys))
+            try beginTransfer(with: Array(new.root.volumes.keys))
             (isDraft, isPaged) = (draft, true)
         } else {
             throw HostMessage.unexpected
@@ -80,34 +80,34 @@ struct CopyReceiver {
     }
 
     /// Throws if the snapshot that the store holds can't be unpacked on this host.
-    func requireOwners() throws {
-        try replay()
+    func requireUsableOwners() throws {
+        try replayJournal()
         let held: PagedIndex = try index(indexFile)
-        try SnapshotOwners(cachedIn: store.directory, of: held).require(for: held, in: store.directory)
+        try SnapshotOwners(cachedIn: store.directory, of: held).requireUsable(for: held, in: store.directory)
     }
 
     /// Creates the `unfinished` marker file. It is non-empty if an earlier transfer may have left stray files.
-    private func begin(with names: [String]) throws {
+    private func beginTransfer(with names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
         }
-        try store.make()
+        try store.createDirectories()
         let isClean = try !index(indexFile).root.volumes.isEmpty && FileStatus(unfinishedFile) == nil
         try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
     /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
     private func index(_ path: String) throws -> PagedIndex {
-        guard FileStatus(path) != nil else { return empty }
+        guard FileStatus(path) != nil else { return emptyIndex }
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         if IndexRoot.isRoot(bytes) {
             return PagedIndex((try? IndexRoot(canonical: bytes)) ?? IndexRoot(), in: store.directory)
         }
-        guard let whole = try? SnapshotIndex(canonical: bytes) else { return empty }
-        try store.make()
+        guard let whole = try? SnapshotIndex(canonical: bytes) else { return emptyIndex }
+        try store.createDirectories()
         _ = try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT)
         let paged = try PagedIndex(whole, in: store.directory)
-        try sync(pages: paged, since: empty, files: [], and: [])
+        try sync(pages: paged, since: emptyIndex, files: [], and: [])
         try KeyFiles.replace(path, paged.root.encoded())
         return paged
     }
@@ -124,26 +124,26 @@ struct CopyReceiver {
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.requireSpace(1, at: store.directory)) == nil
             {
-                try? sweep(keeping: [index(indexFile)])
+                try? removeUnreferenced(keeping: [index(indexFile)])
             }
             // Delete the journal last, because the space that it frees would hide that the disk is full.
             if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [WantedFile]
-        do { wanted = try plan(new, since: old, isDraft: isDraft, link) } catch let damage
-            as PagedIndex.Damaged
+        do { wanted = try planTransfer(new, since: old, isDraft: isDraft, link) } catch let damage
+            as PagedIndex.CorruptionError
         {
             do {
                 try old.forEachNode { _, _ in }
                 throw CommandError(damage)
-            } catch is PagedIndex.Damaged {
+            } catch is PagedIndex.CorruptionError {
                 // The old index is damaged, so the copy is unusable. Start over, treating its files as those of an interrupted
                 // initial copy.
                 unlink(indexFile)
                 try DiskSpace.syncFile(store.directory)
                 try SnapshotFile(unfinishedFile, O_WRONLY).resize(1)
-                old = empty
-                wanted = try plan(new, since: old, isDraft: isDraft, link)
+                old = emptyIndex
+                wanted = try planTransfer(new, since: old, isDraft: isDraft, link)
             }
         }
         let journal = try SnapshotFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
@@ -157,7 +157,7 @@ struct CopyReceiver {
         for start in stride(from: 0, to: max(asked.count, isPaged ? 0 : 1), by: step) {
             let files = asked[start...].prefix(step)
             try link.send(HostMessage.blocks(files.map { [$0.id] + $0.blocks.map { UInt64($0) } }).encoded())
-            for file in files { try take(file, of: new, isDraft: isDraft, journal, &end, link) }
+            for file in files { try receiveBlocks(file, of: new, isDraft: isDraft, journal, &end, link) }
         }
         guard !isDraft else { return }
         // Preallocate the blocks, so that the journal replay can't run out of space midway.
@@ -171,23 +171,25 @@ struct CopyReceiver {
         try sync(pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), and: [journalFile])
         try willCommit()
         try KeyFiles.replace(nextFile, new.root.encoded())
-        try replay()
+        try replayJournal()
         unlink(unfinishedFile)
     }
 
     /// Fetches the new index pages, and returns the blocks that the store lacks. For a draft, includes only the blocks of new files.
-    private func plan(_ new: PagedIndex, since old: PagedIndex, isDraft: Bool, _ link: some SnapshotLink)
+    private func planTransfer(
+        _ new: PagedIndex, since old: PagedIndex, isDraft: Bool, _ link: some SnapshotLink
+    )
         throws
         -> [WantedFile]
     {
-        try fetch(new.groups(notIn: old), into: new, link)
-        try fetch(new.references(notIn: old).pages, into: new, link)
+        try fetchPages(new.groups(notIn: old), into: new, link)
+        try fetchPages(new.references(notIn: old).pages, into: new, link)
         for id in new.root.volumes.values {
             guard let type = try new.node(id)?.node.type, type == S_IFDIR || type == S_IFREG else {
                 throw HostMessage.unexpected
             }
         }
-        if FileStatus(unfinishedFile)?.size != 0 { try sweep(keeping: [old, new]) }
+        if FileStatus(unfinishedFile)?.size != 0 { try removeUnreferenced(keeping: [old, new]) }
         var wanted: [WantedFile] = []
         var bytes = 0
         var owners = try SnapshotOwners(cachedIn: store.directory, of: old)
@@ -196,7 +198,7 @@ struct CopyReceiver {
             guard let node, node.isFile, case let isNew = former?.isFile != true, isNew || !isDraft else {
                 return
             }
-            let blocks = node.changedBlocks(since: isNew ? try resume(id, node) : former)
+            let blocks = node.changedBlocks(since: isNew ? try resumeFile(id, node) : former)
             let size = blocks.reduce(0) { $0 + node.length(of: $1) }
             if isNew || !blocks.isEmpty {
                 wanted.append(WantedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
@@ -205,11 +207,11 @@ struct CopyReceiver {
             bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.requireSpace(bytes + 1, at: store.directory)
-        try owners.require(for: new, in: store.directory)
+        try owners.requireUsable(for: new, in: store.directory)
         return wanted
     }
 
-    private func fetch(_ references: [IndexPage.Row], into index: PagedIndex, _ link: some SnapshotLink)
+    private func fetchPages(_ references: [IndexPage.Row], into index: PagedIndex, _ link: some SnapshotLink)
         throws
     {
         let hashes = references.map(\.value).filter { (try? index.bytes(of: $0)) == nil }
@@ -218,21 +220,23 @@ struct CopyReceiver {
             try link.send(HostMessage.pages(asked).encoded())
             for hash in asked {
                 let page = try link.receive(atMost: HostMessage.bytesMaximum)
-                guard PagedIndex.hash(page) == hash else { throw CopyReceiver.mismatch("page of the index") }
+                guard PagedIndex.hash(page) == hash else {
+                    throw CopyReceiver.hashMismatchError("page of the index")
+                }
                 try DiskSpace.requireSpace(page.count, at: store.directory)
                 try index.store(page, as: hash)
             }
         }
     }
 
-    private static func mismatch(_ subject: String) -> CommandError {
+    private static func hashMismatchError(_ subject: String) -> CommandError {
         CommandError("a \(subject) doesn't match its hash", fix: "check the disk of the volume's host")
     }
 
     /// Receives and verifies the requested blocks of one file, and writes them to the file if it is new, or else to the journal.
     ///
     /// - Parameter end: the current length of the journal.
-    private func take(
+    private func receiveBlocks(
         _ wanted: WantedFile, of index: PagedIndex, isDraft: Bool, _ journal: SnapshotFile, _ end: inout Int,
         _ link: some SnapshotLink
     ) throws {
@@ -241,10 +245,10 @@ struct CopyReceiver {
         let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
-            // Skip the hash check for a draft, whose files change while they are sent. `resume` hashes them in the next transfer.
+            // Skip the hash check for a draft, whose files change while they are sent. `resumeFile` hashes them in the next transfer.
             guard content.count == node.length(of: block),
                 isDraft || content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
-            else { throw CopyReceiver.mismatch("block") }
+            else { throw CopyReceiver.hashMismatchError("block") }
             try file.write(content, at: wanted.isNew ? block * SnapshotIndex.blockBytes : end)
             if !wanted.isNew { end += content.count }
         }
@@ -253,7 +257,7 @@ struct CopyReceiver {
     /// Creates a new file, or reuses the part that an earlier transfer has written.
     ///
     /// - Returns: a node that describes the file's current contents.
-    private func resume(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex.Node {
+    private func resumeFile(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex.Node {
         let path = SnapshotStore.file(id, in: store.directory)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
@@ -269,7 +273,7 @@ struct CopyReceiver {
     // MARK: Committing
 
     /// Completes a committed update by replaying its journal. Idempotent, so it can be repeated after a crash at any point.
-    func replay() throws {
+    func replayJournal() throws {
         guard FileStatus(nextFile) != nil else { return }
         let new = try index(nextFile)
         guard !new.root.volumes.isEmpty else {
@@ -298,7 +302,7 @@ struct CopyReceiver {
             }
             changed.append(id)
         }
-        try sync(pages: empty, since: empty, files: changed, and: [])
+        try sync(pages: emptyIndex, since: emptyIndex, files: changed, and: [])
         let replaced = try old.references(notIn: new)
         guard Durable.rename(nextFile, to: indexFile) else { throw DiskSpace.writeError(indexFile) }
         unlink(journalFile)
@@ -320,15 +324,15 @@ struct CopyReceiver {
     }
 
     /// Removes the files and pages that none of `indexes` refers to.
-    private func sweep(keeping indexes: [PagedIndex]) throws {
+    private func removeUnreferenced(keeping indexes: [PagedIndex]) throws {
         var files: Set<UInt64> = []
         var pages: Set<String> = []
         for index in indexes {
             try index.forEachNode { id, named in if named.node.isFile { files.insert(id) } }
-            let all = try index.references(notIn: empty)
+            let all = try index.references(notIn: emptyIndex)
             pages.formUnion((all.groups + all.pages).map(\.value.hex))
         }
-        SnapshotStore.sweep(store.directory, keeping: files.contains)
+        SnapshotStore.removeContentFiles(store.directory, keeping: files.contains)
         for name in FileBytes.names(in: store.directory + "/pages") where !pages.contains(name) {
             unlink("\(store.directory)/pages/\(name)")
         }

@@ -9,7 +9,7 @@ import HostSupport
 import SystemIO
 
 struct SnapshotOwners: Equatable {
-    struct Unusable: Error {
+    struct UnusableOwnersError: Error {
         /// The highest ids in the snapshot, as `USER:GROUP`.
         let highest: String
 
@@ -59,13 +59,13 @@ struct SnapshotOwners: Equatable {
     }
 
     /// Throws if this host can't assign the index's file owners in `directory`.
-    func require(for index: PagedIndex, in directory: String) throws {
+    func requireUsable(for index: PagedIndex, in directory: String) throws {
         var bound: SnapshotOwners = self
         // If the cached bound fails, recompute it, because the file with the highest id may have been deleted since.
         if try !bound.areUsable(in: directory) {
             bound = try SnapshotOwners(of: index)
             guard try bound != self && bound.areUsable(in: directory) else {
-                throw Unusable(highest: bound.text)
+                throw UnusableOwnersError(highest: bound.text)
             }
         }
         try? FileBytes.update(directory + "/owners", with: Array(bound.text.utf8), isDurable: true)

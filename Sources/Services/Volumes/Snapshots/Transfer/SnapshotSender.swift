@@ -43,7 +43,7 @@ struct SnapshotSender {
             try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())
         // Don't send a draft to release 0.2.0, which would mistake it for a valid copy.
         case .more where isDraft: return
-        case .more: try link.send(try index.whole().encoded())
+        case .more: try link.send(try index.unpagedIndex().encoded())
         default: throw HostMessage.unexpected
         }
         var progress = TransferProgress(

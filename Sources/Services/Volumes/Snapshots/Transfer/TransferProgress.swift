@@ -31,7 +31,9 @@ package struct TransferProgress {
     }
 
     /// Runs `work` on the home host, and forwards its notices over `link` to the remote caller if `isWanted`.
-    package static func report<Value>(to link: HostLink, if isWanted: Bool, during work: () throws -> Value)
+    package static func forwardNotices<Value>(
+        to link: HostLink, if isWanted: Bool, during work: () throws -> Value
+    )
         rethrows -> Value
     {
         guard isWanted else { return try work() }

@@ -1,0 +1,188 @@
+// Decides which home host remains after both sides of a partition have assigned one to a volume group.
+//
+// Theory of operation
+//
+//   A restore, a move, a takeover and `drain --off` each pick an epoch above the highest that their host knows, so two of them can
+//   pick the same one. Neither host is then recognized as a previous home. The winner gets orders with a later epoch, after which
+//   the other host sets its volumes aside like any previous home, in every release.
+//
+//   The later order wins. Each service has its own order, so they may name different hosts; a host that has all the volumes then
+//   gets all the services. A lease that one of the hosts has held takes precedence over both rules.
+
+import Placement
+import Workloads
+
+package struct HomeConflictResolver {
+    private let view: VolumeView
+    /// For each group that shares a volume or a group key with a group on another host, all groups that it is tied to. Keyed by
+    /// the group's workloads.
+    private var divided: [[String]: [VolumeGroup]] = [:]
+
+    package init(among groups: [VolumeGroup], _ view: VolumeView) {
+        self.view = view
+        var tied: [String: [VolumeGroup]] = [:]
+        for group in groups where !group.home.isEmpty {
+            for tie in group.ties { tied[tie, default: []].append(group) }
+        }
+        for sharing in tied.values where sharing.contains(where: { $0.home != sharing[0].home }) {
+            guard divided[sharing[0].workloads] == nil else { continue }
+            var (whole, rest): ([VolumeGroup], [VolumeGroup]) = ([], sharing)
+            while let group = rest.popLast() {
+                guard !whole.contains(where: { $0.workloads == group.workloads }) else { continue }
+                whole.append(group)
+                rest += group.ties.flatMap { tied[$0] ?? [] }
+            }
+            for group in whole { divided[group.workloads] = whole }
+        }
+    }
+
+    /// Returns the home host that new orders for the group should name, or nil if no new orders are needed.
+    package func nextHome(of group: VolumeGroup) -> String? {
+        guard let whole = divided[group.workloads] else {
+            guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return nil }
+            return hasRival(group) ? group.home : firstOfLaterHomes(of: group)
+        }
+        guard HomeConflictResolver.areLeasesConsistent(of: whole, view), let winner = winner(of: whole),
+            winner != group.home
+        else {
+            return nil
+        }
+        return winner
+    }
+
+    /// Returns the home host for a group with a stale lease, if the leases of the services tied to it would lead to different hosts.
+    func commonHome(of group: VolumeGroup) -> String? {
+        guard let whole = divided[group.workloads] else { return nil }
+        let homes: [String] = whole.flatMap(\.members).map { member in
+            let verdict: LeaseView.Verdict? = view.list.lease(of: member.spec.workload, view.hosts)?.verdict
+            return if case .stale(let home)? = verdict { home } else { member.spec.placement.home }
+        }
+        return Set(homes).count > 1 ? winner(of: whole) : nil
+    }
+
+    /// Returns whether the group is about to be merged with groups on other hosts, so that every host still needs all its volumes.
+    package func isAwaitingMerge(_ group: VolumeGroup) -> Bool {
+        divided[group.workloads].flatMap(winner) != nil
+    }
+
+    static func areLeasesConsistent(of groups: [VolumeGroup], _ view: VolumeView) -> Bool {
+        groups.flatMap(\.members).allSatisfy {
+            view.list.lease(of: $0.spec.workload, view.hosts)?.verdict ?? .sound == .sound
+        }
+    }
+
+    /// Returns the statuses of the live hosts that were invited to run the group.
+    private func hosts(for group: VolumeGroup) -> [HostStatus] {
+        view.hosts.filter { $0.isAlive && group.members.map(\.spec.workload).allSatisfy($0.mayRun) }
+            .map(\.hostStatus).sorted { $0.host < $1.host }
+    }
+
+    // MARK: Orders that name a single home host
+
+    /// Returns whether both the home host and another host have used one of the group's volumes in the orders' epoch.
+    private func hasRival(_ group: VolumeGroup) -> Bool {
+        // Skip epoch 0, which all initial home hosts have without a restore or move having chosen them.
+        guard group.epoch > 0 else { return false }
+        let (hosts, volumes): ([HostStatus], [String]) = (hosts(for: group), group.dataVolumes)
+        let contested: [String] = volumes.filter { volume in
+            hosts.contains { other in
+                guard other.host != group.home, let epoch = other.usedEpoch(of: volume) else { return false }
+                return epoch == group.epoch || epoch > group.epoch && isLeaseHeld(of: group)
+            }
+        }
+        guard !contested.isEmpty, let home = hosts.first(where: { $0.host == group.home }) else {
+            return false
+        }
+        return contested.allSatisfy { home.usedEpoch(of: $0) == group.epoch }
+            && !home.hasBlockedVolume(for: volumes)
+    }
+
+    private func isLeaseHeld(of group: VolumeGroup) -> Bool {
+        group.members.contains { view.list.lease(of: $0.spec.workload, view.hosts)?.isHeld == true }
+    }
+
+    /// Chooses among several hosts that have used the volumes in a later epoch than the order's, because a stale order may have
+    /// replaced the orders of both.
+    private func firstOfLaterHomes(of group: VolumeGroup) -> String? {
+        let volumes: [String] = group.dataVolumes
+        guard !group.takesOver, let first = volumes.first,
+            let latest = view.hosts.compactMap({ $0.hostStatus.usedEpoch(of: first) }).max(),
+            latest > group.epoch
+        else { return nil }
+        let rivals: [HostStatus] = hosts(for: group).filter { host in
+            volumes.allSatisfy { host.usedEpoch(of: $0) == latest }
+        }
+        guard rivals.count > 1 else { return nil }
+        let able: [String] = rivals.filter { !$0.hasBlockedVolume(for: volumes) && group.meetsConditions($0) }
+            .map(\.host)
+        return able.contains(group.home) ? group.home : able.first
+    }
+
+    // MARK: Orders that name several home hosts
+
+    private func winner(of groups: [VolumeGroup]) -> String? {
+        let whole = VolumeGroup(members: groups.flatMap(\.members))
+        guard whole.epoch > 0, whole.fixedMount == nil, groups.allSatisfy({ view.isAlive($0.home) }) else {
+            return nil
+        }
+        let homes: [HostStatus] = groups.compactMap { view.status(of: $0.home) }
+        let volumes: [String] = whole.dataVolumes.filter { volume in
+            homes.contains { $0.details.lineages?[volume] != nil }
+        }
+        let latest: [HostStatus] = groups.filter { $0.epoch == whole.epoch }.compactMap {
+            view.status(of: $0.home)
+        }
+        // Require that the shared volumes were explicitly chosen, because an apply can create a second volume of the same name,
+        // whose data was never meant to replace the first.
+        let shared: [String] = volumes.filter { volume in
+            Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
+        }
+        guard !volumes.isEmpty, latest.allSatisfy({ host in shared.allSatisfy(host.wasExplicitlyChosen) })
+        else {
+            return nil
+        }
+        func isComplete(_ host: HostStatus) -> Bool {
+            !host.hasBlockedVolume(for: volumes)
+                && volumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 >= whole.epoch }
+        }
+        let able: [HostStatus] = hosts(for: whole).filter { host in
+            latest.contains { $0.host == host.host } && whole.meetsConditions(host) && isComplete(host)
+        }
+        if let used = able.first(where: { host in volumes.allSatisfy { host.usedEpoch(of: $0) != nil } }) {
+            return used.host
+        }
+        // Parts that left a lost home host separately don't compete, although one may have adopted an older copy of the other.
+        return latest.allSatisfy(isComplete) ? able.first?.host : nil
+    }
+}
+
+extension HostStatus {
+    private func lineageRecord(of volume: String) -> LineageRecord? {
+        volumes.contains(volume) ? details.lineages?[volume] : nil
+    }
+
+    /// Returns the epoch in which this host was last the volume's home, or nil if its directory hasn't been used.
+    fileprivate func usedEpoch(of volume: String) -> UInt64? {
+        guard let record = lineageRecord(of: volume), record.chosenOver == nil,
+            let point = record.lineage?.point
+        else {
+            return nil
+        }
+        return details.record(of: volume)?.epoch ?? point.epoch
+    }
+
+    /// Returns the lowest epoch in which a program would write to this host's directory of the volume.
+    func nextEpoch(of volume: String) -> UInt64? {
+        lineageRecord(of: volume).flatMap { record in
+            record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch
+        }
+    }
+
+    fileprivate func wasExplicitlyChosen(_ volume: String) -> Bool {
+        lineageRecord(of: volume).map { $0.chosenOver != nil || $0.wasChosen } == true
+    }
+
+    func hasBlockedVolume(for volumes: [String]) -> Bool {
+        volumes.contains { details.lineages?[$0]?.hold != nil }
+    }
+}

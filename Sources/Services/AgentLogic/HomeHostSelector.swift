@@ -1,0 +1,236 @@
+// Chooses the home host of a workload that must never run twice. Its order names that one host, so that no other takes over
+// automatically.
+//
+// Workloads that share volumes get the same home host. They run where their newest data is, whether or not that host responds.
+// Without that data they start only through `mesh hosts drain HOST --off`, run by a user who has seen how old the other copy is
+// (`ManualFailoverPlan`).
+
+import Identity
+import Orders
+import Placement
+import Workloads
+
+package struct HomeHostSelector {
+    package enum Refusal: Error {
+        /// The host runs a local workload with the same name.
+        case runsAlone(on: String)
+        /// A mount is fixed to this host, but the volumes are on another.
+        case fixedMount(on: String)
+        case severalHomes([(volume: String, host: String)])
+        /// Too few hosts respond. `holder` is an unresponsive host that may have started the service from its copy.
+        case minority(living: Int, of: Int, holder: String?)
+        case newestIsCopy(VolumeRecord, on: String)
+        /// The data is on a host where the workload's config doesn't allow it to run.
+        case barredData(on: String)
+        case noHost
+        /// No host suits all services that share the volumes. `host` is the one that the volumes are tied to, if any.
+        case noCommonHost([WorkloadName], volumes: [String], host: String?)
+        case split(VolumeSplit)
+    }
+
+    private let view: VolumeView
+
+    package init(_ view: VolumeView) { self.view = view }
+
+    /// Assigns the home host of a spec and its group: the host with their data, else the previous home, else the host with the
+    /// fewest workloads.
+    package func assignHome(_ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes)
+        throws(Refusal)
+    {
+        if former == nil { try requireNoOtherInstance(of: spec) }
+        if homes.decided[spec.workload] == nil {
+            // Record the previous home, because in a dry run an order that this host is about to share with the domain isn't
+            // among the current ones.
+            if let former { homes.recordHome(former.volumes, on: former.placement.home) }
+            let group: HomeGroup = homes.group(of: spec)
+            let home: String = try home(of: group, former: former, homes)
+            for name in group.members { homes.decided[name] = home }
+        }
+        let home: String = homes.decided[spec.workload] ?? ""
+        let highest: UInt64 = VolumeGroup.highestEpoch(of: spec.volumes, view.hosts.map(\.hostStatus))
+        let epoch: UInt64 = former?.placement.data.epoch ?? 0
+        let keepsData: Bool = former?.volumes.contains(where: spec.volumes.contains) == true
+        spec.placement.isExclusive = true
+        spec.placement.data.epoch = keepsData ? epoch : max(epoch, highest)
+        spec.placement.data.leaseOrigin = former?.placement.data.leaseOrigin
+        spec.placement.data.group = former?.placement.data.group ?? ""
+        spec.placement.home = home
+        spec.placement.data.homeMachine = former?.placement.data.homeMachine ?? 0
+        if former?.placement.home != home { spec.setHome(to: home, among: view.hosts) }
+        homes.recordHome(spec.volumes, on: home)
+        if former == nil { homes.chosen[home, default: 0] += 1 }
+    }
+
+    /// Assigns home hosts for a rollback: each earlier version gets the host that has its data.
+    package func assignHome(returning versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
+        throws(Refusal)
+        -> [WorkloadSpec]
+    {
+        var specs: [WorkloadSpec] = versions.map(\.earlier)
+        var works: [PlacedWorkloadList.PlacedWorkload] = view.list.works
+        for (index, later) in versions.map(\.later).enumerated() {
+            specs[index].inheritRoles(of: later)
+            var work = PlacedWorkloadList.PlacedWorkload(later.workload)
+            (work.placement, work.volumes) = (later.placement, later.volumes)
+            works = works.filter { $0.workload != later.workload } + [work]
+        }
+        var homes = VolumeHomes(standing: works, applied: specs)
+        for index in specs.indices where specs[index].needsHome {
+            try assignHome(&specs[index], former: versions[index].later, &homes)
+        }
+        return specs
+    }
+
+    /// Throws if a new workload might already run elsewhere. After `mesh rm`, no order shows whether a partitioned host has
+    /// started it from a copy.
+    private func requireNoOtherInstance(of spec: WorkloadSpec) throws(Refusal) {
+        let all: [ViewedHost] = view.hosts
+        if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
+            throw .runsAlone(on: other.hostStatus.host)
+        }
+        guard case let voters = all.quorumHosts(on: [spec.workload]), !voters.isMajorityAlive,
+            let holder = all.first(where: {
+                !$0.isAlive && !$0.hostStatus.details.copies(of: spec.volumes).isEmpty
+            })
+        else { return }
+        throw .minority(
+            living: voters.count(where: \.isAlive), of: voters.count, holder: holder.hostStatus.host)
+    }
+
+    private func firstFit(_ names: [String], for group: HomeGroup) -> String? {
+        names.first { view.status(of: $0).map(group.meetsConditions) == true }
+    }
+
+    private func home(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes) throws(Refusal)
+        -> String
+    {
+        let all: [WorkloadName] = (group.members + group.others.keys).sorted()
+        func conflict(at host: String?) -> Refusal { .noCommonHost(all, volumes: group.volumes, host: host) }
+        let home: String
+        do throws(Refusal) { home = try preferredHome(of: group, former: former, homes) } catch {
+            if all.count > 1, case .barredData(let host) = error { throw conflict(at: host) }
+            if all.count > 1, case .noHost = error { throw conflict(at: nil) }
+            throw error
+        }
+        if let fixed = group.fixedHosts.subtracting([home]).min() {
+            throw all.count > 1 ? conflict(at: fixed) : .fixedMount(on: fixed)
+        }
+        // Other services that use the volumes aren't part of this command, so they can't move to another home host.
+        if !group.others.isEmpty, !group.others.values.contains(home) {
+            throw conflict(at: group.others.values.min())
+        }
+        return home
+    }
+
+    private func preferredHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes)
+        throws(Refusal) -> String
+    {
+        let fixed: String? = group.fixedHosts.min()
+        if let common = homes.hosts(of: group.volumes) {
+            let tied: Set<String> =
+                group.currentHomes.isEmpty ? common : common.intersection(group.currentHomes)
+            let split: VolumeSplit? = homes.split(in: group)
+            guard tied.count == 1, let host = tied.first else {
+                throw split.map(Refusal.split) ?? .severalHomes(homes.homeHosts(of: group.volumes))
+            }
+            if host == fixed || firstFit([host], for: group) != nil { return host }
+            if let split { throw .split(split) }
+            // Don't choose another host, because a new bind mount's directory ties its volume to this one before the host reports
+            // any data.
+            if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
+            return try chooseHost(for: group, after: host)
+        }
+        if let there = try dataHome(of: group, after: "") ?? fixed { return there }
+        let running: [String] = view.hosts.filter { host in
+            host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
+        }.map(\.hostStatus.host)
+        let before: String = former?.placement.home ?? ""
+        // Without volumes, prefer the host of the first instance, even a stopped one, because its changes to the image's files
+        // are the only data.
+        let first: [String] = view.hosts.filter { host in
+            host.isAlive && group.volumes.isEmpty
+                && host.hostStatus.details.instances?.contains {
+                    group.members.map { Slot($0) }.contains($0.slot)
+                } == true
+        }.map(\.hostStatus.host)
+        if let known = firstFit([before] + first + running, for: group) { return known }
+        if let shared = projectHome(of: group, homes) { return shared }
+        return try chooseHost(for: group, after: before, chosen: homes.chosen)
+    }
+
+    /// Returns a host for new volumes on which the rest of their project has its data, or could have it.
+    private func projectHome(of group: HomeGroup, _ homes: VolumeHomes) -> String? {
+        guard let project = homes.project(of: group.members[0]),
+            view.hosts.quorumHosts(on: group.members).isMajorityAlive
+        else { return nil }
+        return homes.projectHome(of: group.members[0], view)
+            ?? (try? HomeHostSelector.leastLoadedHost(for: project, view.hosts, chosen: homes.chosen))
+    }
+
+    /// Returns the host that has the group's newest data, or else the least loaded eligible host.
+    ///
+    /// - Parameters:
+    ///   - former: the group's previous home host.
+    ///   - refused: hosts that can't run the group.
+    ///   - chosen: how many workloads each host is about to get.
+    package func chooseHost(
+        for group: HomeGroup, after former: String = "", but refused: Set<String> = [],
+        chosen: [String: Int] = [:]
+    ) throws(Refusal) -> String {
+        if let there = try dataHome(of: group, after: former) { return there }
+        return try HomeHostSelector.leastLoadedHost(for: group, view.hosts, but: refused, chosen: chosen)
+    }
+
+    /// Returns the host with the newest data of the group's volumes, or nil if there is no data yet.
+    private func dataHome(of group: HomeGroup, after former: String) throws(Refusal) -> String? {
+        guard !group.volumes.isEmpty else { return nil }
+        let copies: [VolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
+        // Assume that a previous home host that is no longer known still has the data.
+        guard
+            former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
+        else { return former }
+        guard let newest = copies.first else { return nil }
+        if let held = newest.held { throw .newestIsCopy(held, on: newest.host) }
+        let equal: [String] = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }.map(\.host)
+        guard
+            let home = equal.first(where: { view.status(of: $0) == nil || firstFit([$0], for: group) != nil })
+        else {
+            throw .barredData(on: newest.host)
+        }
+        return home
+    }
+
+    /// Returns the eligible host with the fewest workloads.
+    static func leastLoadedHost(
+        for group: HomeGroup, _ hosts: [ViewedHost], but refused: Set<String> = [],
+        chosen: [String: Int] = [:]
+    ) throws(Refusal) -> String {
+        let voters: [ViewedHost] = hosts.quorumHosts(on: group.members)
+        guard voters.isMajorityAlive else {
+            throw .minority(living: voters.count(where: \.isAlive), of: voters.count, holder: nil)
+        }
+        let free: [HostStatus] = hosts.filter(group.mayStart).map(\.hostStatus).filter {
+            !refused.contains($0.host)
+        }
+        func load(_ host: HostStatus) -> (Int, String) {
+            (host.assignments.count + chosen[host.host, default: 0], host.host)
+        }
+        guard let best = free.min(by: { load($0) < load($1) }) else { throw .noHost }
+        return best.host
+    }
+}
+
+extension WorkloadSpec {
+    /// Whether the workload needs a fixed home host, because it has volumes or is marked exclusive.
+    package var needsHome: Bool {
+        placement.count != .eachHost && (placement.isExclusive || !volumes.isEmpty)
+    }
+
+    /// Sets the home host and, if the workload has volumes, the ID of the machine that currently has that name.
+    package mutating func setHome(to home: String, among hosts: [ViewedHost]) {
+        placement.home = home
+        guard !volumes.isEmpty else { return }
+        placement.data.homeMachine =
+            hosts.first { $0.hostStatus.host == home }?.hostStatus.details.machine ?? 0
+    }
+}

@@ -1,0 +1,80 @@
+// Decides on which host, and with which data, a volume group continues after a user has declared its home host lost.
+
+import Placement
+import Workloads
+
+package struct ManualFailoverPlan {
+    /// The data loss that the user accepts.
+    package enum Consent: Hashable, Sendable {
+        case empty
+        /// Data up to this age is accepted. Nil accepts data of unknown age.
+        case older(seconds: Int?)
+    }
+
+    package enum Refusal: Error {
+        /// Starting with an empty volume would supersede this existing data.
+        case hasData(VolumeCopies.Copy)
+        case noData
+        case tooOld(VolumeCopies.Copy)
+        case noHome(HomeHostSelector.Refusal)
+    }
+
+    package let group: VolumeGroup
+    package let home: String
+    /// The data with which the group continues; nil if it starts without data.
+    package private(set) var data: VolumeCopies.Copy?
+    /// The user's consent that was used; nil if none was needed.
+    package private(set) var consent: Consent?
+    /// Whether the new home host must be told to accept its directories as they are.
+    package private(set) var needsAcceptance = false
+
+    /// Chooses the new home host and the data. Fails if the group has to wait.
+    package init?(of group: VolumeGroup, consent: Consent?, _ view: VolumeView) throws(Refusal) {
+        guard group.fixedMount == nil else { return nil }
+        self.group = group
+        let others: [ViewedHost] = view.hosts.filter { $0.hostStatus.host != group.home }
+        guard !group.volumes.isEmpty else {
+            guard
+                let free = try? HomeHostSelector.leastLoadedHost(
+                    for: HomeGroup(group.members.map(\.spec)), others)
+            else {
+                return nil
+            }
+            home = free
+            return
+        }
+        let copies: VolumeCopies = view.copies(of: group.volumes, home: group.home)
+        if let copy = copies.successor(of: group.home, isCopied: group.copies > 1) {
+            (home, data) = (copy.host, copy)
+            return
+        }
+        switch consent {
+        case nil: return nil
+        case .empty?:
+            if let other = copies.all.first(where: { $0.standing != .off && $0.host != group.home }) {
+                throw .hasData(other)
+            }
+            do {
+                home = try HomeHostSelector.leastLoadedHost(for: HomeGroup(group.members.map(\.spec)), others)
+            } catch {
+                throw .noHome(error)
+            }
+        case .older?:
+            guard let copy = copies.bestAcceptableCopy(but: group.home) else { throw .noData }
+            guard copies.isAccepted(copy, by: consent) else {
+                throw .tooOld(copy)
+            }
+            (home, data) = (copy.host, copy)
+        }
+        self.consent = consent
+        needsAcceptance =
+            (data?.held == nil || data?.lacking.isEmpty == false)
+            && view.status(of: home)?.details.lineages != nil
+    }
+
+    /// Returns whether the user must confirm. A host that reaches only a minority is probably partitioned itself, while the
+    /// service still runs on its home host.
+    package func needsConfirmation(among hosts: [ViewedHost]) -> Bool {
+        hosts.isMinorityAlive && data?.held != nil
+    }
+}

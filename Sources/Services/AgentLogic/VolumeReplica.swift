@@ -1,0 +1,51 @@
+// The content of a volume on one host: its directory there, or a copy.
+
+import Placement
+
+package struct VolumeReplica: Hashable, Sendable {
+    package let host: String
+    /// The data's lineage; nil if an earlier release wrote it.
+    package let lineage: Lineage?
+    /// The copy's record; nil if this is the volume's directory.
+    package let copy: VolumeRecord?
+    /// Whether the directory was adopted or restored, and hasn't been in use since.
+    package let isChosen: Bool
+    /// Whether the data was written by another host as the volume's home.
+    let isOfOtherHome: Bool
+
+    package var isCopy: Bool { copy != nil }
+    var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
+
+    /// Returns whether this directory has been used in a later epoch than `other`, and so has replaced that lineage.
+    func isSuccessor(of other: Lineage) -> Bool {
+        !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
+    }
+
+    /// Returns all copies and directories of a volume except the directory on `own`, with the newest copies first.
+    package static func all(of volume: String, on hosts: [HostStatus], besides own: String)
+        -> [VolumeReplica]
+    {
+        let copies: [VolumeReplica] = hosts.flatMap { status in
+            status.details.copies(of: [volume]).map {
+                VolumeReplica(
+                    host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false,
+                    isOfOtherHome: $0.source != own)
+            }
+        }
+        let directories: [VolumeReplica] = hosts.compactMap { status in
+            let record: LineageRecord? = status.details.lineages?[volume]
+            // A previous home host's hold persists after a late mount, so detect the disk by the volume record, which is stored on it.
+            let hasDisk: Bool = status.details.record(of: volume) != nil
+            guard status.host != own, status.volumes.contains(volume),
+                record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk
+            else { return nil }
+            return VolumeReplica(
+                host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil,
+                isOfOtherHome: record?.chosenOver == nil)
+        }
+        func rank(_ instance: VolumeReplica) -> (UInt64, UInt64, String) {
+            (instance.copy?.epoch ?? 0, instance.copy?.time ?? 0, instance.host)
+        }
+        return copies.sorted { rank($0) > rank($1) } + directories
+    }
+}

@@ -1,0 +1,47 @@
+// Explains a workload's placement for `mesh why`, with each host's reason for running or not running it.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+struct PlacementExplanation {
+    private let name: WorkloadName
+    private let opinions: [DomainHosts.HostExplanation]
+    private let waiting: [PendingWorkload]
+    private var takeover: TakeoverReport?
+    /// A description of the last takeover (automatic failover).
+    private var lastTakeover: String?
+
+    /// Returns nil if the domain has no workload of this name.
+    init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
+        guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.workload(called: text)
+        else {
+            return nil
+        }
+        self.name = name
+        opinions = try hosts.hostExplanations(of: name)
+        waiting = try PendingWorkload.all(hosts, of: name)
+        guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }) else {
+            return
+        }
+        takeover = try TakeoverReport(group, hosts)
+        let home = try hosts.allHosts().first { $0.hostStatus.host == group.home }?.hostStatus
+        lastTakeover = home?.details.record(of: group.volumes[0])?.takeover?.wording(on: group.home)
+    }
+
+    var text: String {
+        opinions.map { Table.sanitized("\(name): \($0.host) \($0.says)") + "\n" }.joined()
+            + [lastTakeover, waiting.isEmpty ? takeover?.line : nil].compactMap { $0 }
+            .map { Table.sanitized("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
+    }
+
+    var jsonMembers: [JSON.Member] {
+        let hosts = opinions.map { JSON.object(["host": .text($0.host), "says": .text($0.says)]) }
+        return [
+            .init(key: "hosts", value: .list(hosts)), .init(key: "takeover", value: takeover?.json ?? .null),
+        ]
+    }
+}

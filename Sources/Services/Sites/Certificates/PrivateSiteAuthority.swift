@@ -1,0 +1,96 @@
+// The domain's private certificate authority, for names that no public authority certifies. Hosts share its root, and each host
+// signs its own certificates.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package enum PrivateSiteAuthority {
+    /// The maximum number of names per certificate. Names are batched because each certificate requires running openssl.
+    private static let namesMaximum = 100
+    private static let request = ["req", "-x509", "-new", "-config", "/dev/null"]
+    private static let generationShift: UInt64 = 52
+
+    /// Creates a root certificate. Of two roots in the same generation, the older wins, because clients may already trust it.
+    ///
+    /// - Parameter former: the root that the new root replaces.
+    package static func makeRoot(replacing former: SiteRecord? = nil, _ paths: MeshPaths) throws -> SiteRecord
+    {
+        let scratch = try ScratchDirectory(paths)
+        var record = SiteRecord(.authority)
+        let age =
+            1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
+            - .random(in: 1..<1_000)
+        record.rank = (former.map { $0.rank >> generationShift + 1 } ?? 0) << generationShift + age
+        record.key = try SiteTool.newKey()
+        record.certificate = try SiteTool.openSSL(
+            request + [
+                "-key", try scratch.write(record.key, to: "key"), "-days", "7300",
+                "-subj", "/O=mesh/CN=mesh sites \(String(record.rank, radix: 16))",
+                "-addext", "basicConstraints=critical,CA:TRUE,pathlen:0", "-addext",
+                "keyUsage=critical,keyCertSign",
+                "-addext", "subjectKeyIdentifier=hash",
+            ])
+        try record.readValidity()
+        return record
+    }
+
+    /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal or their names change.
+    static func certificates(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
+        -> [SiteRecord]
+    {
+        let directory = paths.sitesDirectory + "/own"
+        try PrivateDirectory.make(directory, in: paths)
+        var (found, files) = ([SiteRecord](), Set<String>())
+        for start in stride(from: 0, to: names.count, by: namesMaximum) {
+            let part = Array(names[start...].prefix(namesMaximum))
+            let file = SHA256.hash(Array("\(root.rank) \(part)".utf8)).prefix(12).hex
+            files.insert(file)
+            let kept = (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20)))
+                .flatMap { SiteRecord($0) }
+            if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallTime.currentSeconds()) {
+                found.append(kept)
+                continue
+            }
+            found.append(try certificate(for: part, by: root, paths))
+            try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].cbor.encoded())
+        }
+        for file in FileBytes.names(in: directory) where !files.contains(file) {
+            unlink("\(directory)/\(file)")
+        }
+        return found
+    }
+
+    private static func certificate(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
+        -> SiteRecord
+    {
+        let scratch = try ScratchDirectory(paths)
+        var record = SiteRecord(.certificate)
+        record.key = try SiteTool.newKey()
+        record.certificate = try SiteTool.openSSL(
+            request + [
+                "-key", try scratch.write(record.key, to: "key"), "-days", "90", "-subj", "/O=mesh",
+                "-CA", try scratch.write(root.certificate, to: "root"), "-CAkey",
+                try scratch.write(root.key, to: "root.key"),
+                "-addext", "subjectAltName=" + names.map { "DNS:" + $0 }.joined(separator: ","),
+                "-addext", "extendedKeyUsage=serverAuth", "-addext", "keyUsage=critical,digitalSignature",
+                "-addext", "authorityKeyIdentifier=keyid",
+            ])
+        try record.readValidity()
+        return record
+    }
+}
+
+extension SiteRecord {
+    mutating func readValidity() throws {
+        guard let facts = X509Summary(pem: certificate), facts.begin < facts.end else {
+            throw CommandError("cannot read the new certificate", fix: "try again")
+        }
+        begin = facts.begin
+        end = facts.end
+    }
+}

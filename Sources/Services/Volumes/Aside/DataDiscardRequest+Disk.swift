@@ -1,0 +1,88 @@
+// Removes or sets aside a project's data on this host, for a command issued locally or on another host.
+
+import AgentLogic
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Placement
+import SystemIO
+import Workloads
+
+extension DataDiscardRequest {
+    package var query: HostQuery {
+        func texts(_ values: [some CustomStringConvertible]) -> JSON {
+            .list(values.map { .text($0.description) })
+        }
+        return HostQuery(
+            kind: .discard,
+            details: .object([
+                "owners": texts(owners), "removed": texts(removedVolumes), "retired": texts(retiredVolumes),
+                "image_volumes": .bool(removesImageVolumes), "states": texts(removedStates),
+            ]))
+    }
+
+    /// Decodes a remote request. Rejects data outside the owners' namespaces, because only the owners are checked against the
+    /// caller's key.
+    package init(_ query: HostQuery) throws {
+        func texts(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
+        self.init(owners: try texts("owners").map { try WorkloadName(argument: $0) })
+        (removedVolumes, retiredVolumes) = (texts("removed"), texts("retired"))
+        removesImageVolumes = query.details["image_volumes"].bool == true
+        removedStates = try texts("states").map { try WorkloadName(argument: $0) }
+        let namespaces = Set(owners.map(\.namespace))
+        let areOwn: Bool = volumes.allSatisfy { title in
+            let parts: [String] = title.split(separator: "/", maxSplits: 1).map(String.init)
+            return parts.count == 2 && title == parts.joined(separator: "/") && namespaces.contains(parts[0])
+                && (try? ConfigurationGrammar.volumeName(parts[1])) == parts[1]
+        }
+        guard areOwn, Set(owners).isSuperset(of: removedStates) else { throw HostMessage.unexpected }
+    }
+
+    /// Removes or sets aside the selected data, and returns one line of output per change.
+    package func perform(_ directories: MeshDirectories) throws -> [String] {
+        let paths: MeshPaths = directories.paths
+        let running: [ManagedWorkload] = try RunnerClient(paths)?.listInstances() ?? []
+        if let instance = running.first(where: { $0.process != 0 && owners.contains($0.workload) }) {
+            throw CommandError(
+                "\(instance.slot) was restarted, so its data was not removed", fix: "rerun the command")
+        }
+        var lines: [String] = []
+        for title in removedVolumes {
+            let volume = ManagedVolume(title, in: paths)
+            let hasData: Bool = FileStatus(volume.directory) != nil
+            if hasData { _ = try VolumeRemoval(of: [title], directories) }
+            if !VolumeRecords(paths: paths).copies(of: [title]).isEmpty {
+                _ = try VolumeRemoval(of: [title], directories)
+            }
+            if hasData { lines.append("\(title): removed") }
+        }
+        for volume in retiredVolumes.map({ ManagedVolume($0, in: paths) })
+        where FileStatus(volume.directory) != nil {
+            try volume.requireNotRunning(directories)
+            try volume.requireNoMounts()
+            if rmdir(volume.directory) < 0 {
+                lines.append(
+                    "\(volume.qualifiedName): data set aside under another name; see mesh volume list")
+            }
+            try volume.setAside(paths)
+        }
+        for name in owners where removesImageVolumes {
+            let changes: String = paths.managedChangesDirectory(name)
+            let parents: [String] = FileBytes.names(in: changes).flatMap {
+                ContainerLayerData.layers(in: "\(changes)/\($0)")
+            }
+            .map { $0.directory + "/volumes" }
+            try VolumeRemoval.removeTrees(
+                parents.flatMap { parent in FileBytes.names(in: parent).map { "\(parent)/\($0)" } },
+                of: "the image's volumes of \(name)")
+        }
+        for name in removedStates where FileStatus(paths.stateDataDirectory(name)) != nil {
+            try VolumeRemoval.removeTrees([paths.stateDataDirectory(name)], of: "the state of \(name)")
+            lines.append("\(name): removed its replicated state")
+        }
+        return lines
+    }
+}

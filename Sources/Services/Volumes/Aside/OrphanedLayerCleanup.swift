@@ -1,0 +1,120 @@
+// Cleans up the writable layers of instances that have left this host. Volumes declared by their images are set aside. Data
+// outside volumes (`ContainerLayerData`) is also set aside if the workload continues elsewhere with the same image. The rest is removed.
+//
+// The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a sweep is
+// interrupted or finds the disk full, the next sweep continues its work.
+
+import AgentLogic
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Primitives
+import SystemIO
+import Workloads
+
+package enum OrphanedLayerCleanup {
+    package static func runIfRequested(_ words: [String]) {
+        guard words == [MeshPaths.orphanedChangesSubcommand] else { return }
+        let failures = sweep(.current())
+        for failure in failures { AgentLog.write(failure.description) }
+        exit(failures.isEmpty ? 0 : 1)
+    }
+
+    /// Cleans up the directories of all departed instances, and returns an error for each directory that remains.
+    package static func sweep(_ paths: MeshPaths) -> [CommandError] {
+        func left() -> [String] {
+            FileBytes.names(in: paths.imageChangesDirectory).filter {
+                $0.hasPrefix(MeshPaths.leftChangesPrefix)
+            }
+        }
+        guard !left().isEmpty, let lock = try? SnapshotFile(paths.imageChangesDirectory, O_RDONLY) else {
+            return []
+        }
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        return left().compactMap { name in
+            let directory = "\(paths.imageChangesDirectory)/\(name)"
+            let parts = name.split(separator: ".")
+            guard parts.count == 4,
+                let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
+            else { return nil }
+            do {
+                for (program, changes) in ContainerLayerData.layers(in: directory) {
+                    let owner: WorkloadName =
+                        (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload
+                    try setVolumesAside(in: changes, of: owner, paths)
+                    guard isDeployedWithSameImage(changes, of: workload, paths),
+                        !ContainerLayerData.dataDirectories(in: changes).isEmpty
+                    else { continue }
+                    try setAside(changes + "/upper", as: "\(owner.namespace)/\(owner.name)_files", paths)
+                }
+                _ = try UserNamespaceRun.removeTrees([directory], staysOnFileSystem: true)
+                return nil
+            } catch {
+                return CommandError(
+                    "cannot move the anonymous volumes of \(workload) out of \(directory): "
+                        + CommandError(error).what,
+                    fix: "free disk space at \(paths.volumesDirectory), and run mesh volume list")
+            }
+        }
+    }
+
+    private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
+    {
+        let directories = FileBytes.names(in: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
+        // Skip symbolic links, which point to volumes that have since been given a name (`SharedVolumes`).
+        for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
+            let target = ImageStore(paths: paths).declaredVolumePaths.first {
+                MeshPaths.imageVolume(at: $0, in: changes) == directory
+            }
+            let name = ComposeWorkload.ImageVolume(
+                owner: owner, target: target ?? String(directory.suffix(16))
+            )
+            .name
+            try setAside(directory, as: "\(owner.namespace)/\(name.prefix(128))", paths)
+        }
+    }
+
+    /// Returns whether the workload is still deployed with the same image. Otherwise its container files are discarded, as in Docker.
+    private static func isDeployedWithSameImage(
+        _ changes: String, of workload: WorkloadName, _ paths: MeshPaths
+    )
+        -> Bool
+    {
+        guard let spec = StoredOrders.spec(of: workload, in: paths) else { return false }
+        let base: Substring? = FileBytes.text(changes + "/base")?.split(separator: "\n").first
+        let digests: [String] = spec.imageNames.compactMap { spec.images[$0] }
+        return digests.isEmpty || digests.contains { base?.hasPrefix($0) != false }
+    }
+
+    private static func setAside(_ directory: String, as title: String, _ paths: MeshPaths) throws {
+        let volume = ManagedVolume(title, in: paths)
+        let parent = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(parent, in: paths)
+        let run = try UserNamespaceRun.run([
+            "sh", "-c", script, "sh", directory, volume.setAsidePath(paths), "\(parent)/.left",
+        ])
+        guard run.hasSucceeded else {
+            throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
+        }
+        for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
+    }
+
+    /// A script that moves `$1` to `$2` unless `$1` is empty. A copy across file systems is staged at `$3`, so that a partial
+    /// copy is never listed.
+    private static let script = """
+        set -e
+        rmdir -- "$1" 2>/dev/null && exit
+        [ "$(stat -c %d -- "$1")" != "$(stat -c %d -- "${2%/*}")" ] || exec mv -T -- "$1" "$2"
+        trap 'rm -rf -- "$3"' EXIT
+        rm -rf -- "$3"
+        cp -aT -- "$1" "$3"
+        sync -f "$3"
+        mv -T -- "$3" "$2"
+        sync -f "$2"
+        rm -rf -- "$1"
+        """
+}

@@ -1,0 +1,43 @@
+// Describes the writes that a service loses if it resumes from a set-aside (renamed and preserved) version of its volume.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+package struct RollbackLossWarning {
+    package let text: String
+
+    /// Returns nil unless `title` names a set-aside version of a volume that belongs to a service.
+    package init?(_ title: String, _ paths: MeshPaths) throws {
+        let volume: String = String(title.prefix { $0 != "@" })
+        guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
+            let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+                $0.volumes.contains(volume)
+            })
+        else { return nil }
+        let statuses: [HostStatus] = (try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []).map(
+            \.hostStatus)
+        let others: [String] = group.dataVolumes.filter { $0 != volume }
+        var text: String =
+            "\(group.part(with: volume).title) loses all writes to \(volume) since \(title) was set aside; "
+            + "the current data is set aside in turn"
+        if !others.isEmpty {
+            text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"
+        }
+        // Suggest a former home host's versions, because it has all the project's volumes as of the moment it was lost.
+        for status in statuses where !others.isEmpty && status.host != group.home {
+            let versions: [String] = group.dataVolumes.compactMap { name in
+                status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()
+            }
+            guard versions.contains(where: { $0.hasPrefix(volume + "@") }), !versions.contains(title) else {
+                continue
+            }
+            text +=
+                "; prefer the matching versions on \(status.host), see docs/runbook/set-aside.md: "
+                + versions.joined(separator: ", ")
+        }
+        self.text = text
+    }
+}

@@ -1,0 +1,117 @@
+// Cleans up the volumes of a service that now runs on another host. They are deleted only if the new home host provably has every
+// byte. Otherwise they are set aside under another name, because they may hold writes that no copy has.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import SystemIO
+import Workloads
+
+package enum MovedVolumeCleanup {
+    package static func removeOrSetAside(_ group: VolumeGroup, _ paths: MeshPaths) throws {
+        for bind in RelocatedBindMount.all(of: group, paths) {
+            FileListing(of: bind, paths)?.saveIgnoringErrors(for: bind.volume, paths)
+        }
+        let contained: [String] =
+            try isFullyTransferred(group, paths) ? group.volumes : unchangedVolumes(of: group, paths)
+        let store = try SnapshotStore(.own, of: group.volumes, in: paths)
+        let lineages = LineageRecords(paths: paths)
+        // Hold the volume's lock, because the service may be moving back here, and adopting a copy replaces the volume under the
+        // same lock.
+        for title in group.volumes {
+            try lineages.withLock(title) {
+                var local = VolumeController.LocalState()
+                local.records = VolumeRecords(paths: paths).all
+                local.lineages[title] = lineages.record(of: title)
+                guard VolumeController.formerVolumes(of: group, local).contains(title) else { return }
+                let volume = ManagedVolume(title, in: paths)
+                try volume.requireNoMounts()
+                guard contained.contains(title),
+                    volume.isBindMountLink
+                        || FileStatus(volume.directory, followsLink: false)?.isLink == false
+                else { return try volume.setAside(paths) }
+                // Rename before deleting, so that a partly deleted volume never looks complete. For a user's directory, only the
+                // link is removed.
+                let run = try UserNamespaceRun.run([
+                    "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
+                ])
+                if run.hasSucceeded { VolumeRecords(paths: paths).removeRecords(title) }
+            }
+        }
+        store.remove()
+    }
+
+    /// Sets aside restored volumes that the service didn't end up using, unless another restore has replaced them meanwhile.
+    ///
+    /// - Parameter restored: the lineage id of each restored volume.
+    package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws
+    {
+        // Require a response from the home host itself, because a newly started runner assumes that a lost host is alive.
+        guard let used = try lineagesAtHome(of: group, paths) else { return }
+        let lineages = LineageRecords(paths: paths)
+        for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
+            try lineages.withLock(title) {
+                guard let record = lineages.record(of: title), record.lineage?.id == id,
+                    record.chosenOver != nil, used[title].map({ $0.id != id }) == true
+                else { return }
+                let volume = ManagedVolume(title, in: paths)
+                try volume.requireNoMounts()
+                try volume.setAside(paths)
+                AgentLog.write(
+                    "setting aside the restored \(title): its service has continued with its home host's data"
+                )
+            }
+        }
+    }
+
+    /// Returns the volumes that are unchanged since they were last copied to the new home host, if that host confirms that its
+    /// data descends from them.
+    private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
+        let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
+        guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
+            let there = try lineagesAtHome(of: group, paths),
+            let before = try? SnapshotStore.index(directory + "/index"),
+            let sender = try? CopySender(ofFormer: group, paths), !sender.isDraft,
+            let after = try? SnapshotStore.index(sender.snapshot.store.directory + "/index")
+        else { return [] }
+        return sent.lineages.filter { volume, lineage in
+            let name = Array(ManagedVolume(volume, in: paths).name.utf8)
+            return CopyRules.mayDelete([volume: lineage], beside: there)
+                && before.subset(volumes: [name]) == after.subset(volumes: [name])
+        }.map(\.key)
+    }
+
+    /// Returns whether the volumes are unchanged since a move sent them, and the new home host confirms that its data descends
+    /// from them.
+    private static func isFullyTransferred(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
+        guard let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024),
+            receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
+        else { return false }
+        guard let there = try lineagesAtHome(of: group, paths) else { return true }
+        let own: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        // Require a lineage for each existing volume. A directory on a reattached disk may have lost it, and then descent can't
+        // be proved.
+        let isKnown: Bool = group.dataVolumes.allSatisfy {
+            own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
+        }
+        return isKnown && CopyRules.mayDelete(own, beside: there)
+    }
+
+    /// Queries the home host for its volumes' lineages. Returns nil if it runs an earlier release without lineages. Throws if it
+    /// doesn't respond, so that the job is retried.
+    private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
+    {
+        guard let hosts = try DomainHosts.connectIfSynced(paths)?.allHosts() else {
+            throw CommandError.silence
+        }
+        guard
+            hosts.contains(where: {
+                $0.hostStatus.host == group.home && $0.hostStatus.details.lineages != nil
+            })
+        else { return nil }
+        return try CommandError.withHostPrefix(group.home) {
+            try HostInventory.lineages(on: group.home, paths)
+        }
+    }
+}

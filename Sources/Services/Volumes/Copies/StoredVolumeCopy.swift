@@ -1,0 +1,276 @@
+// This host's copy of another host's volumes. Updates are atomic: the copy is always either the older or the newer snapshot.
+
+import AgentLogic
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct StoredVolumeCopy {
+    private static let offerName = "/offer"
+
+    private let store: SnapshotStore
+    private let volumes: [String]
+    private let paths: MeshPaths
+
+    private var indexFile: String { store.directory + "/index" }
+    /// The file that stores an incoming snapshot's record from just before the snapshot is committed until the record is published.
+    private var offerFile: String { store.directory + StoredVolumeCopy.offerName }
+    private var receiver: CopyReceiver { CopyReceiver(of: volumes, in: store) }
+
+    /// Opens the copy, and blocks until no other process uses it.
+    package init(of volumes: [String], _ paths: MeshPaths) throws {
+        self.volumes = volumes
+        self.paths = paths
+        store = try SnapshotStore(.copy, of: volumes, in: paths)
+        // Ignore errors, so that a damaged copy can still be opened and removed.
+        try? finishTransfer()
+    }
+
+    package var record: VolumeRecord? {
+        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+    }
+
+    /// Receives an offered snapshot. Returns once the copy matches `digest` and its record is stored.
+    package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
+        link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
+        try finishTransfer()
+        // Fail on unusable file owners only if the snapshot is unchanged, because a newer snapshot may have fewer owners.
+        if let failure = try checkFileOwners(), matchesDigest(digest) { throw failure }
+        do { try receiver.receive(digest, over: link) { try stageRecord(record, digest) } } catch let unusable
+            as SnapshotOwners.UnusableOwnersError
+        {
+            throw unusable.error
+        }
+        try commitRecord(record)
+    }
+
+    private func matchesDigest(_ digest: [UInt8]) -> Bool {
+        FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map { BLAKE2b.hash($0) } == digest
+    }
+
+    /// Checks whether this host can map the copy's file owners, and stores the result in the copy's record, so that other hosts
+    /// don't rely on a copy that can't be unpacked.
+    private func checkFileOwners() throws -> CommandError? {
+        guard var held = record else { return nil }
+        var failure: CommandError?
+        // Ignore other errors, because the next transfer repairs a damaged index.
+        do { try receiver.requireUsableOwners() } catch {
+            failure = (error as? SnapshotOwners.UnusableOwnersError)?.error
+        }
+        if held.trouble != failure?.what ?? "" {
+            held.trouble = failure?.what ?? ""
+            try VolumeRecords(paths: paths).write(held)
+        }
+        return failure
+    }
+
+    /// Stores the offered record if the copy already matches `digest`, and returns whether it did. An old lineage point is
+    /// harmless here, because no content changes.
+    package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+        try finishTransfer()
+        guard let held = record, CopyRules.isSame(offered, as: held),
+            VolumeRecords(paths: paths).copies(of: volumes).count == 1,
+            matchesDigest(digest), try checkFileOwners() == nil
+        else { return false }
+        try commitRecord(offered)
+        return true
+    }
+
+    func stageRecord(_ record: VolumeRecord, _ digest: [UInt8]) throws {
+        try KeyFiles.replace(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
+    }
+
+    func commitRecord(_ record: VolumeRecord) throws {
+        try StoredPostgresLog(of: volumes, paths).rebase(after: record, in: store.directory)
+        unlink(offerFile)
+    }
+
+    /// Completes a transfer that a crash interrupted. Otherwise the record could name an older lineage point than the content
+    /// has, and a home host at that point could overwrite the content.
+    private func finishTransfer() throws {
+        guard let bytes = FileBytes.read(offerFile) else { return }
+        try receiver.replayJournal()
+        let index: [UInt8] = FileBytes.read(indexFile, limit: HostMessage.bytesMaximum) ?? []
+        if let offer = try? CBORFields(array: CBOR(canonical: bytes)),
+            offer[0]?.asBytes == BLAKE2b.hash(index)
+        {
+            try commitRecord(VolumeRecord(offer.item(1)))
+        }
+        unlink(offerFile)
+    }
+
+    /// Returns whether a transfer is being committed, or was interrupted during its commit. Opening the copy completes it.
+    package static func isUnfinished(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
+        FileStatus(SnapshotStore.directory(.copy, of: record.volumes, in: paths) + offerName) != nil
+    }
+
+    // MARK: Adopting and removing the copy
+
+    /// Turns the copy into live volumes. An existing local volume of the same name is set aside.
+    ///
+    /// - Parameters:
+    ///   - wanted: the copy's volumes that are needed.
+    ///   - departed: the volumes to split off into a separate copy. All remaining volumes are set aside.
+    ///   - takeover: the note for each volume's record, if the copy replaces a lost home host.
+    package func adopt(
+        _ record: VolumeRecord, only wanted: [String], keeping departed: [String] = [],
+        takeover: VolumeRecord.TakeoverNote? = nil
+    ) throws {
+        let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
+        guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
+            throw CommandError(
+                "a program on this host is using \(wanted.joined(separator: ", "))",
+                fix: "stop the program first")
+        }
+        for volume in kept { try volume.requireNoMounts() }
+        // Ignore a failed split, because the services must start even if the disk has no space for the new copy's index.
+        let isSplit: Bool = !departed.isEmpty && (try? split(departed, from: record)) != nil
+        let needed: [String] = wanted + (isSplit ? departed : [])
+        try unpack(record, keepsOnePoint: true) { tree in
+            try setAside(volumes.filter { !needed.contains($0) }, in: tree, of: record.source)
+            for volume in kept {
+                try volume.replace(
+                    by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
+            }
+            // Write these records before the copy's record is removed, so that a request repeated after a crash finds at least
+            // one of them.
+            for volume in kept {
+                var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
+                (own.backups, own.takeover) = (record.backups, takeover)
+                try VolumeRecords(paths: paths).write(own)
+            }
+        }
+    }
+
+    /// Deletes a copy that its home host no longer updates, or sets it aside if deleting it could lose writes.
+    ///
+    /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
+    package func removeOrSetAside(
+        after lineages: [String: Lineage], of home: String, keeping departed: [String]
+    ) throws {
+        guard let record, departed != volumes else { return }
+        let mayDelete: Bool? = try? CopyRules.mayDelete(
+            record, after: lineages, among: VolumeRecords(paths: paths).copies(of: volumes)
+        ) {
+            try HostInventory.lineages(on: home, paths)
+        }
+        // If the home host didn't respond, leave the copy until the next round.
+        guard let mayDelete else { return }
+        guard mayDelete else { return try setAside(record) }
+        if !departed.isEmpty { try split(departed, from: record) }
+        try remove(record)
+    }
+
+    /// Creates a separate copy of some volumes. It is hard-linked to this copy's files, so this copy must be removed next.
+    private func split(_ titles: [String], from record: VolumeRecord) throws {
+        try receiver.replayJournal()
+        let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
+        let index: SnapshotIndex = try SnapshotStore.index(indexFile).subset(volumes: names)
+        let target = try SnapshotStore(.copy, of: titles, in: paths)
+        target.remove()
+        try target.createDirectories()
+        for (id, node) in index.nodes where node.isFile {
+            let file: String = SnapshotStore.file(id, in: target.directory)
+            guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else {
+                throw DiskSpace.writeError(file)
+            }
+        }
+        let pages = try PagedIndex(index, in: target.directory)
+        try DiskSpace.syncFileSystem(target.directory)
+        try KeyFiles.replace(target.directory + "/index", pages.root.encoded())
+        var part: VolumeRecord = record
+        (part.volumes, part.lineages) = (titles, record.lineages.filter { titles.contains($0.key) })
+        part.bytes = UInt64(index.nodes.values.filter(\.isFile).reduce(0) { $0 + $1.size })
+        try VolumeRecords(paths: paths).write(part)
+    }
+
+    /// Unpacks the copy into set-aside volumes, to preserve writes that its home host lacks.
+    package func setAside(_ record: VolumeRecord) throws {
+        try unpack(record, keepsOnePoint: false) { tree in
+            try setAside(volumes, in: tree, of: record.source)
+        }
+        AgentLog.write(
+            "setting aside the copy of \(volumes.joined(separator: ", ")): "
+                + "it has writes that its home host lacks"
+        )
+    }
+
+    private func setAside(_ titles: [String], in tree: String, of source: String) throws {
+        for volume in titles.map({ ManagedVolume($0, in: paths) })
+        where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
+            try volume.move("\(tree)/\(volume.name)", to: volume.setAsidePath(of: source, paths), paths)
+        }
+    }
+
+    /// Unpacks the copy into plain directories, passes them to `take`, and removes the copy.
+    ///
+    /// - Parameters:
+    ///   - keepsOnePoint: whether services will start on the volumes, which must then be from a single point in time.
+    ///   - take: receives the directory that contains each volume under its name.
+    private func unpack(_ record: VolumeRecord, keepsOnePoint: Bool, _ take: (String) throws -> Void) throws {
+        try receiver.replayJournal()
+        // Rename the store first, because the volume will share its files, which later updates must not touch. An interrupted
+        // attempt has already renamed it.
+        let taken = try SnapshotStore(.taken, of: volumes, in: paths)
+        if FileStatus(indexFile) != nil {
+            taken.remove()
+            guard Durable.rename(store.directory, to: taken.directory) else {
+                throw DiskSpace.writeError(taken.directory)
+            }
+        }
+        if record.hasSeveralParts, keepsOnePoint {
+            // Only log a failure, because the services must start even if the disk has no space for a second version of the database.
+            do {
+                try StoredPostgresLog(of: volumes, paths).setAside(
+                    besides: taken.directory, of: record.source)
+            } catch {
+                AgentLog.write(
+                    "cannot save the database writes newer than the snapshot: \(CommandError(error))")
+            }
+        } else {
+            try StoredPostgresLog(of: volumes, paths).merge(into: taken.directory)
+        }
+        try take(try SnapshotUnpacking.unpack(taken.directory))
+        VolumeRecords(paths: paths).remove(record)
+        taken.remove()
+    }
+
+    package func remove(_ record: VolumeRecord) throws {
+        try StoredPostgresLog(of: volumes, paths).remove()
+        VolumeRecords(paths: paths).remove(record)
+        store.remove()
+        try SnapshotStore(.taken, of: volumes, in: paths).remove()
+    }
+
+    /// Returns the directories left by interrupted initial copies, moves and adoptions that haven't been modified for an hour.
+    package static func abandonedDirectories(
+        besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
+    )
+        -> [String]
+    {
+        let known: [String] = copies.flatMap { copy in
+            [.copy, .taken].map { SnapshotStore.directory($0, of: copy.volumes, in: paths) }
+        }
+        return FileBytes.names(in: paths.snapshotsDirectory).filter {
+            ($0.hasPrefix("copy-") || $0.hasPrefix("taken-")) && !$0.hasSuffix(".lock")
+        }
+        .map { "\(paths.snapshotsDirectory)/\($0)" }
+        .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
+    }
+
+    /// Removes abandoned directories, except those that a transfer has locked.
+    package static func remove(abandoned directories: [String]) {
+        for directory in directories {
+            let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)
+            guard lock >= 0 else { continue }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceRun.removeTrees([directory]) }
+            close(lock)
+        }
+    }
+}

@@ -1,0 +1,267 @@
+// Implements `mesh hosts drain HOST --off` and `mesh hosts remove HOST`. Starts the lost host's exclusive (run at most once)
+// workloads on other hosts, if those have the data or the operator accepts its loss.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct LostHostFailover {
+    /// The time allowed for services to start on other hosts, which may have to pull their images.
+    private static let startSeconds: Int = 300
+
+    private let host: String
+    private var moves: [ManualFailoverPlan] = []
+    private let view: VolumeView
+
+    /// Plans where each of the lost host's services restarts.
+    ///
+    /// - Parameters:
+    ///   - empty: the workloads that are to start with empty volumes.
+    ///   - accepted: the workloads that may start from an older copy, each with the maximum age of that copy.
+    package init(
+        _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
+    ) throws {
+        self.host = host
+        view = try hosts.volumeView()
+        let works = view.list.works.filter {
+            $0.homeHost == host && !IdentityPattern.meshOwn.matches($0.workload)
+        }
+        let typed = try (empty + accepted.map(\.workload)).map { text in
+            let name = works.first {
+                $0.workload.description == text || "default/\(text)" == $0.workload.description
+            }
+            guard let name else {
+                throw CommandError(
+                    "no service named \(text) is waiting for host \(host)",
+                    fix: works.isEmpty
+                        ? "no services are waiting for that host"
+                        : "use one of: \(works.map(\.workload.description).joined(separator: ", "))")
+            }
+            return name.workload
+        }
+        for group in try hosts.groups(where: works.contains) {
+            let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
+            let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
+            let consent: ManualFailoverPlan.Consent? =
+                index == nil ? nil : try age.map(VolumeCopies.consent) ?? .empty
+            do throws(ManualFailoverPlan.Refusal) {
+                if let move = try ManualFailoverPlan(of: group, consent: consent, view) { moves.append(move) }
+            } catch { throw wording(of: error, group, age: age ?? "") }
+        }
+    }
+
+    private func wording(of refusal: ManualFailoverPlan.Refusal, _ group: VolumeGroup, age: String)
+        -> CommandError
+    {
+        let spec: WorkloadSpec = group.members[0].spec
+        let name: WorkloadName = spec.workload
+        let copies: VolumeCopies = view.copies(of: group.volumes, home: group.home)
+        switch refusal {
+        case .hasData(let other):
+            return CommandError(
+                "\(name) can't start with an empty volume: \(other.host) has an older copy, which"
+                    + " \(copies.wording(of: other))",
+                fix:
+                    "use that copy with --accept-age \(copies.acceptAgeArgument(of: other)) \(name), "
+                    + "or remove it there: mesh volume remove \(spec.volumes.joined(separator: " "))")
+        case .noData:
+            return CommandError(
+                "no reachable host has a copy of \(name)'s data",
+                fix: "restore a backup with mesh volume restore, or start without data: --empty \(name)")
+        case .tooOld(let copy):
+            return CommandError(
+                "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
+                fix: "to accept that copy: --accept-age \(copies.acceptAgeArgument(of: copy)) \(name)")
+        case .noHome(let reason): return reason.commandError(for: spec)
+        }
+    }
+
+    private func wording(of move: ManualFailoverPlan) -> String {
+        guard let data = move.data else {
+            return move.consent == nil ? "starts" : "starts with an empty volume"
+        }
+        let kind: String =
+            move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"
+        let empty: String =
+            data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
+        return
+            "starts with \(empty)\(kind), which "
+            + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
+    }
+
+    /// Starts the workloads elsewhere, and records that the host no longer runs anything, regardless of its last status.
+    ///
+    /// - Parameter isConfirmed: whether the operator has confirmed that the host is off, although most hosts are unreachable.
+    /// - Returns: a line for each workload that starts, and the errors of the remaining workloads.
+    package func declareLost(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (
+        begun: [String], failures: String
+    ) {
+        let all: [DomainHosts.Host] = try hosts.allHosts()
+        try LostHostFailover.requireHostIsDown(host, hosts)
+        if !isConfirmed { try requireMajority(of: all) }
+        let result: (begun: [String], failures: String) = performFailovers(hosts)
+        if all.contains(where: { $0.hostStatus.host == host }) {
+            try hosts.changeHost(host) { $0.duty = PlacementOrder.removedDuty }
+        }
+        return result
+    }
+
+    package static func requireHostIsDown(_ host: String, _ hosts: DomainHosts) throws {
+        guard try HostDuty.isAlive(host, hosts) else { return }
+        throw CommandError("\(host) isn't off: it is still responding", fix: "omit --off")
+    }
+
+    private func requireMajority(of hosts: [DomainHosts.Host]) throws(CommandError) {
+        guard let move = moves.first(where: { $0.needsConfirmation(among: hosts) }) else { return }
+        let living = hosts.count(where: \.isAlive)
+        throw CommandError(
+            "only \(living) of \(hosts.count) hosts are reachable, "
+                + "and \(move.group.title) may still run on \(host); nothing was changed",
+            fix: "make sure that \(host) is off, and add --yes")
+    }
+
+    /// Performs the planned failovers, and continues after a failure. Returns a line for each started workload, and the errors.
+    private func performFailovers(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
+        var begun = [String]()
+        var failures = ""
+        for move in moves {
+            do {
+                if let held = move.data?.held {
+                    let notice =
+                        "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
+                    Notices.send(Table.sanitized("mesh: \(notice)") + "\n")
+                    try LostHostFailover.adopt(
+                        held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
+                }
+                if move.needsAcceptance {
+                    try VolumeRecovery.accept(
+                        move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
+                }
+                try move.group.rehome(on: move.home, hosts)
+                if move.data?.held?.hasSeveralParts == true { reportLaterWrites(of: move, hosts) }
+                begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
+            } catch {
+                failures +=
+                    Table.sanitized("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
+            }
+        }
+        return (begun, failures)
+    }
+
+    private func reportLaterWrites(of move: ManualFailoverPlan, _ hosts: DomainHosts) {
+        let known: Set<String> = view.status(of: move.home)?.volumes ?? []
+        for title
+            in (try? HostInventory.fetchInventory(move.home, hosts.runner.paths).volumes.subtracting(known)
+            .sorted())
+            ?? []
+        {
+            guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
+                let advice = ManagedVolume.advice(onAside: title)
+            else { continue }
+            Notices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
+        }
+    }
+
+    /// Requests that `host` turn its copy into live volumes. Retries, because after a manager's removal that host may not yet
+    /// have the new roots and orders, and a restart of its agent takes five seconds.
+    static func adopt(
+        _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
+    ) throws {
+        do {
+            try CommandError.withHostPrefix(host) {
+                try HostLink(to: host, paths).request(
+                    .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
+            }
+        } catch {
+            guard tries > 1 else { throw error }
+            sleep(1)
+            try adopt(held, of: group, on: host, paths, tries: tries - 1)
+        }
+    }
+
+    /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
+    package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+        let claimed = Set((try? HostDuty.assignedWorkloads(of: host, hosts)) ?? [])
+        return try hosts.placedWorkloads().works.filter { work in
+            guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
+                !IdentityPattern.meshOwn.matches(work.workload),
+                let spec = try hosts.order(of: work.workload)?.spec
+            else { return false }
+            return !spec.job.isDeclared && !spec.schedule.isSet && spec.placement.count != .eachHost
+        }.map(\.workload)
+    }
+
+    /// Waits until the named services have started, except those whose home is still the lost `host`.
+    ///
+    /// - Returns: a line for each service that no host runs.
+    package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts)
+        throws
+        -> String
+    {
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + startSeconds * 1_000
+        var lines: String = ""
+        for name in names where try hosts.order(of: name)?.spec.map({ $0.placement.home != host }) == true {
+            guard
+                case .failed(let reason, _) = try hosts.waitUntilPlaced(
+                    name, awaitsOnlyLaunch: true, deadline: deadline),
+                try !hosts.allHosts().contains(where: { other in
+                    other.isAlive
+                        && other.hostStatus.assignments.contains {
+                            $0.key.workload == name && $0.value.standing == .ready
+                        }
+                })
+            else { continue }
+            let isLate: Bool = MonotonicTime.millisecondsExcludingSuspend() >= deadline
+            let text: String = isLate ? "has not started within \(startSeconds) s" : reason
+            lines += Table.sanitized("mesh: \(name) \(text); see mesh why \(name)") + "\n"
+        }
+        return lines
+    }
+
+    /// Starts the services of a host that has just been removed.
+    ///
+    /// - Parameter names: the result of `services` from before the removal.
+    /// - Returns: a report on the started and the waiting services, and whether all services are running.
+    package static func startServicesAfterRemoval(
+        of host: String, services names: [WorkloadName], _ paths: MeshPaths
+    )
+        -> (text: String, areRunning: Bool)
+    {
+        guard let hosts = DomainHosts.connectIfRunning(paths), hosts.key != nil else {
+            return ("", names.isEmpty)
+        }
+        do {
+            // Wait for the store to reconnect instead of skipping this step, because nothing retries it later.
+            let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
+            guard
+                try hosts.runner.wait(
+                    deadline: deadline, recheck: 500, until: { try hosts.placedWorkloads().isHeard })
+            else {
+                throw CommandError(
+                    "cannot start the services of \(host): this host has not synchronized with the domain",
+                    fix: "")
+            }
+            let (begun, failures) = try LostHostFailover(host, empty: [], accepted: [], hosts)
+                .performFailovers(hosts)
+            let problems: String = failures + (try awaitStart(of: names, besides: host, hosts))
+            Notices.send(problems)
+            let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
+            return (
+                begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+                problems.isEmpty && waiting.isEmpty
+            )
+        } catch {
+            Notices.send(
+                Table.sanitized("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off")
+                    + "\n")
+            return ("", names.isEmpty)
+        }
+    }
+}

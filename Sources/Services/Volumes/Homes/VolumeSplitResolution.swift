@@ -1,0 +1,80 @@
+// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeSplit` (a volume with several home hosts) in favor of
+// that host's data.
+//
+// The services' orders get a later epoch, so each other home host sets its volume aside, as any former home does.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package enum VolumeSplitResolution {
+    private static let timeoutMilliseconds: Int = 60_000
+
+    package static func run(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws {
+        let group: VolumeGroup = try connectedGroup(split, hosts)
+        try validate(group, of: split, on: host, hosts)
+        try group.rehome(on: host, hosts)
+        // The chosen host may block its volumes because of a copy from the other side, which the user has just rejected. Wait to
+        // see whether it does.
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
+        try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
+            let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
+            return try BlockedVolume(among: group.volumes, home: host, hosts) != nil
+                || details?.record(of: split.volume)?.epoch ?? 0 > group.epoch
+                || group.members.allSatisfy(\.isStopped)
+        }
+        if try BlockedVolume(among: group.volumes, home: host, hosts) != nil {
+            try VolumeRecovery.accept(group, .held, on: host, hosts.runner.paths)
+        }
+    }
+
+    /// Returns all services that are connected to the split volume through shared volumes, regardless of their home hosts.
+    package static func connectedGroup(_ split: VolumeSplit, _ hosts: DomainHosts) throws(CommandError)
+        -> VolumeGroup
+    {
+        var rest: [VolumeGroup] = try hosts.groups()
+        var members: [VolumeGroup.Member] = []
+        var volumes: Set<String> = [split.volume]
+        while let index = rest.firstIndex(where: { !volumes.isDisjoint(with: $0.volumes) }) {
+            volumes.formUnion(rest[index].volumes)
+            members += rest.remove(at: index).members
+        }
+        return VolumeGroup(members: members)
+    }
+
+    private static func validate(
+        _ group: VolumeGroup, of split: VolumeSplit, on host: String, _ hosts: DomainHosts
+    ) throws(CommandError) {
+        let view: VolumeView = try hosts.volumeView()
+        guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
+            throw CommandError(
+                "\(host) is not a home host of \(split.volume), or is not responding; nothing was changed",
+                fix: "specify a reachable host among \(split.hosts.joined(separator: ", "))")
+        }
+        for spec in group.members.map(\.spec) where spec.placement.home != host {
+            guard hosts.mayOperate(spec.workload), HomeGroup([spec]).meetsConditions(status),
+                !spec.mounts.contains(where: \.pinsWorkloadToHost)
+            else {
+                throw CommandError(
+                    "\(spec.workload) may not move to \(host); nothing was changed",
+                    fix: "let it run on both hosts in its file, apply that, and repeat this command")
+            }
+        }
+        func has(_ status: HostStatus, _ volume: String) -> Bool {
+            status.details.lineages?[volume]?.isMade ?? (status.details.record(of: volume) != nil)
+        }
+        for volume in group.dataVolumes where !has(status, volume) {
+            guard let other = view.hosts.first(where: { has($0.hostStatus, volume) })?.hostStatus.host else {
+                continue
+            }
+            throw CommandError(
+                "\(volume) is on \(other), and not on \(host); nothing was changed",
+                fix: "stop its services, run mesh volume backup \(volume) FILE on \(other), and"
+                    + " mesh volume restore \(volume) FILE on \(host)")
+        }
+    }
+}

@@ -1,0 +1,68 @@
+// Advances the lineages (version histories) of the volumes that a home host sends. It writes the marker first, then the record,
+// and only then offers the data.
+
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+struct OutgoingLineages {
+    private let volumes: [String]
+    private let paths: MeshPaths
+    private let records: LineageRecords
+    /// The lineage point of each volume's content that is being sent, created when the content is first offered.
+    private var points: [String: VolumePoint] = [:]
+
+    init(of volumes: [String], _ paths: MeshPaths) {
+        self.volumes = volumes
+        self.paths = paths
+        records = LineageRecords(paths: paths)
+    }
+
+    /// Records that the content is being offered to `host`.
+    ///
+    /// - Parameter marks: whether to update the marker. False for PostgreSQL's log, whose batches are too frequent for that.
+    /// - Returns: the lineages to send.
+    mutating func offer(to host: String, marks: Bool = true) throws -> [String: Lineage] {
+        var offered: [String: Lineage] = [:]
+        for volume in volumes {
+            let known: VolumePoint? = points[volume]
+            offered[volume] = try records.withLock(volume) { () throws -> Lineage in
+                guard var record = records.record(of: volume), record.hold == nil,
+                    var lineage = record.lineage
+                else {
+                    throw CommandError(
+                        "cannot copy the volume \(volume): it was replaced in the meantime",
+                        fix: "see mesh ps")
+                }
+                if known == nil {
+                    lineage.advance(nonce: .random(in: 0 ... .max))
+                    if marks,
+                        MarkerAttribute.write(lineage.marker, at: ManagedVolume(volume, in: paths).directory)
+                    {
+                        record.marked = lineage.point
+                    }
+                }
+                lineage.recordOffer(known ?? lineage.point, to: host)
+                record.lineage = lineage
+                try records.write(record, of: volume)
+                lineage.point = known ?? lineage.point
+                return lineage
+            }
+            points[volume] = offered[volume]?.point
+        }
+        return offered
+    }
+
+    /// Records that `host` has received the content. Errors are ignored, because an unconfirmed offer stays in the history for a
+    /// few more offers.
+    func confirm(by host: String) {
+        for (volume, point) in points {
+            records.withLock(volume) {
+                guard var record = records.record(of: volume) else { return }
+                record.lineage?.recordConfirmation(point, by: host)
+                try? records.write(record, of: volume)
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+// Reads the write-ahead log of a running PostgreSQL cluster in a set of volumes.
+//
+// The server controls these volumes, so each file is opened relative to its directory, and no symbolic link is followed.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+
+final class LivePostgresCluster {
+    /// The maximum number of files outside the cluster's directory. The limit is low because they are all checked for each batch.
+    private static let othersMaximum = 1_000
+    private static let depthMaximum = 16
+
+    private let volumes: [String]
+    /// The open log segments, which stay readable after the server has removed or renamed them.
+    private var segments: [String: SnapshotFile] = [:]
+    private var identity: [UInt8] = []
+
+    // The clusters found by the current survey.
+    private var clusters: [SnapshotFile] = []
+    private var others = 0
+    /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
+    private var changed = 0
+
+    /// - Parameter volumes: the paths of the volumes' directories.
+    init(in volumes: [String]) { self.volumes = volumes }
+
+    func batch(from start: LogPosition) -> LogBatch {
+        let time = VolumeRecords.currentMilliseconds
+        scanVolumes()
+        guard clusters.count == 1, others <= LivePostgresCluster.othersMaximum,
+            let control = LivePostgresCluster.control(of: clusters[0]),
+            let directory = clusters[0].child("pg_wal")
+        else { return LogBatch(outcome: .unusable) }
+        if control.identity != identity {
+            identity = control.identity
+            segments = [:]
+        }
+        guard start.identity == identity else { return LogBatch(outcome: .gap) }
+        segments = segments.filter { $0.key == control.name(ofSegment: start.page / control.segmentBytes) }
+        let log = PostgresLog(control: control) { [unowned self] number in
+            let name = control.name(ofSegment: number)
+            if segments[name] == nil { segments[name] = directory.child(name) }
+            return segments[name]
+        }
+        let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
+        // Check that no checkpoint has completed meanwhile. It may have removed a segment, which would look like the end of the log.
+        let isSure = LivePostgresCluster.control(of: clusters[0]) == control
+        // Send nothing if other files changed since the snapshot, because rows may refer to them. The 20 ms allow for file times
+        // lagging by a clock tick.
+        scanVolumes()
+        guard changed + 20 < start.snapshotTime else { return LogBatch(outcome: .unusable) }
+        guard let found else { return LogBatch(outcome: .gap) }
+        return LogBatch(
+            outcome: found.isComplete && isSure ? .complete : .partial, start: start, time: time,
+            pages: found.pages)
+    }
+
+    private static func control(of cluster: SnapshotFile) -> PostgresControl? {
+        PostgresControl(
+            control: cluster.child("global")?.child("pg_control")?.head(PostgresControl.bytesRead) ?? [],
+            pidFile: cluster.child("postmaster.pid")?.head(8_192) ?? [])
+    }
+
+    private func scanVolumes() {
+        clusters = []
+        others = 0
+        changed = 0
+        for volume in volumes {
+            if let top = try? SnapshotFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
+        }
+    }
+
+    private func visit(_ file: SnapshotFile, depth: Int) {
+        if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
+        var status = stat()
+        fstat(file.descriptor, &status)
+        // Use the modification time for a volume's root, because writing its marker after each snapshot updates its change time.
+        let time: timespec =
+            depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
+        changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)
+        others += depth < LivePostgresCluster.depthMaximum ? 1 : LivePostgresCluster.othersMaximum
+        guard status.st_mode & S_IFMT == S_IFDIR else { return }
+        for name in (try? SnapshotScan.names(in: file.descriptor)) ?? []
+        where others <= LivePostgresCluster.othersMaximum {
+            if let child = file.child(name) { visit(child, depth: depth + 1) }
+        }
+    }
+
+    /// The entry point of the worker process that `SnapshotWorker` starts. Responds to each log position with a batch.
+    static func serve(_ volumes: [String]) throws {
+        let cluster = LivePostgresCluster(in: volumes)
+        let stream = FramedStream(descriptor: STDIN_FILENO)
+        while let request = try? stream.receive(atMost: 1_024) {
+            try stream.send(cluster.batch(from: try LogPosition(canonical: request)).encoded())
+        }
+    }
+}

@@ -1,0 +1,113 @@
+// The PostgreSQL cluster in a snapshot.
+
+import Glibc
+import HostClient
+import HostSupport
+
+struct SnapshotPostgresCluster {
+    let control: PostgresControl
+    /// The position of the last page of the cluster's write-ahead log.
+    let end: Int
+    private let directory: String
+    private var index: SnapshotIndex
+    /// The index entry of `pg_wal`. `controlFile` is that of `pg_control`.
+    private let logDirectory: Int
+    private let controlFile: Int
+
+    /// Returns nil unless the snapshot contains exactly one cluster, whose server was running with a log that can be streamed.
+    init?(in directory: String) throws {
+        guard SnapshotStore.mayContainPostgresCluster(directory) else { return nil }
+        let index = try SnapshotStore.index(directory + "/index")
+        let entries = index.entries
+        func child(_ name: String, of parent: Int?) -> Int? {
+            let bytes = Array(name.utf8)
+            return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
+        }
+        func open(_ entry: Int?) -> SnapshotFile? {
+            entry.flatMap { try? SnapshotFile(SnapshotStore.file(entries[$0].node, in: directory), O_RDONLY) }
+        }
+        let name = Array("pg_control".utf8)
+        let found = entries.indices.filter { entries[$0].name == name }
+        guard found.count == 1, let top = entries[found[0]].parent.flatMap({ entries[$0].parent }),
+            let logDirectory = child("pg_wal", of: top),
+            index.nodes[entries[logDirectory].node]?.type == S_IFDIR,
+            let control = PostgresControl(
+                control: open(found[0])?.head(PostgresControl.bytesRead) ?? [],
+                pidFile: open(child("postmaster.pid", of: top))?.head(8_192) ?? [])
+        else { return nil }
+        var segments: [Int: SnapshotFile?] = [:]
+        let log = PostgresLog(control: control) { number in
+            if let known = segments[number] { return known }
+            segments = segments.filter { $0.key >= number - 1 }
+            let file = open(child(control.name(ofSegment: number), of: logDirectory))
+            segments[number] = .some(file)
+            return file
+        }
+        guard let end = log.lastPagePosition else { return nil }
+        self.control = control
+        self.end = end
+        self.directory = directory
+        self.index = index
+        self.logDirectory = logDirectory
+        controlFile = found[0]
+    }
+
+    /// The name of the volume that holds the cluster, without its namespace.
+    var volume: String { String(decoding: index.volume(ofEntry: controlFile), as: UTF8.self) }
+
+    /// Copies the cluster's volume into a separate snapshot at `target`, which shares no file with this snapshot.
+    func duplicate(into target: String) throws -> SnapshotPostgresCluster? {
+        let part: SnapshotIndex = index.subset(volumes: [Array(volume.utf8)])
+        let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
+            SnapshotStore.file($0, in: directory)
+        }
+        try DiskSpace.requireSpace(part.nodes.values.reduce(0) { $0 + $1.size }, at: directory)
+        for path in [target, target + "/files"] where mkdir(path, 0o700) < 0 {
+            throw DiskSpace.writeError(path)
+        }
+        for start in stride(from: 0, to: files.count, by: 1_000) {
+            let run = try ToolRun.run(
+                ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
+            guard run.hasSucceeded else {
+                throw CommandError(run.errorOutput, fix: "check free disk space")
+            }
+        }
+        try KeyFiles.replace(target + "/index", part.encoded())
+        return try SnapshotPostgresCluster(in: target)
+    }
+
+    func segment(_ number: Int) -> SnapshotFile? {
+        entry(ofSegment: number).flatMap {
+            try? SnapshotFile(SnapshotStore.file($0.node, in: directory), O_RDONLY)
+        }
+    }
+
+    private func entry(ofSegment number: Int) -> SnapshotIndex.Entry? {
+        let name = Array(control.name(ofSegment: number).utf8)
+        return index.entries.first { $0.parent == logDirectory && $0.name == name }
+    }
+
+    /// Returns the path of a log segment, adding it to the index if necessary. A new segment gets the owner of `pg_control`, and
+    /// zeroed hashes, which unpacking doesn't read.
+    mutating func makeSegment(_ number: Int) -> String {
+        let name = Array(control.name(ofSegment: number).utf8)
+        if let entry = entry(ofSegment: number) {
+            return SnapshotStore.file(entry.node, in: directory)
+        }
+        var id: UInt64 = 1
+        while index.nodes[id] != nil { id += 1 }
+        var node = index.nodes[index.entries[controlFile].node] ?? SnapshotIndex.Node()
+        node.size = control.segmentBytes
+        node.content = [UInt8](repeating: 0, count: node.blocks * SnapshotIndex.hashBytes)
+        index.nodes[id] = node
+        index.entries.append(SnapshotIndex.Entry(parent: logDirectory, name: name, node: id))
+        // Remove any file with this number that an interrupted transfer has left.
+        unlink(SnapshotStore.file(id, in: directory))
+        return SnapshotStore.file(id, in: directory)
+    }
+
+    func save() throws {
+        try DiskSpace.syncFile(directory + "/files")
+        try KeyFiles.replace(directory + "/index", index.encoded())
+    }
+}

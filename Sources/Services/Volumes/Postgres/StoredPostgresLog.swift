@@ -1,0 +1,253 @@
+// The PostgreSQL write-ahead log received since the snapshot in this host's copy of a volume.
+//
+// Theory of operation
+//
+//   The log is stored next to the copy and has its own lock, so it can grow while the next snapshot arrives. Its `state`
+//   file records the contiguous range of pages on disk, and the copy's timestamp advances only after that file is written.
+//   When the copy becomes a volume, the pages are written into its `pg_wal`, and the server replays them as after a crash.
+//
+//   If the copy also has other services' data, the database must not get ahead of that data. The copy then keeps its
+//   snapshot's timestamp, and the log is applied to a second version of the database's volume, which is set aside.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Workloads
+
+package struct StoredPostgresLog {
+    private struct State {
+        /// The position of the last stored log page.
+        var end: LogPosition
+        /// The position of the last log page in the snapshot.
+        var start: Int
+        var segmentBytes: Int
+    }
+
+    private let store: SnapshotStore
+    private let volumes: [String]
+    private let paths: MeshPaths
+
+    private var stateFile: String { store.directory + "/state" }
+
+    /// Opens the log, and blocks until no other process uses it. If the copy's lock is also needed, take that lock first.
+    init(of volumes: [String], _ paths: MeshPaths) throws {
+        self.volumes = volumes
+        self.paths = paths
+        store = try SnapshotStore(.log, of: volumes, in: paths)
+    }
+
+    var position: LogPosition { state?.end ?? LogPosition() }
+
+    private var record: VolumeRecord? {
+        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+    }
+
+    private var state: State? {
+        guard let bytes = try? FileContent.read(stateFile, atMost: 1_024),
+            let fields = try? CBORFields(array: CBOR(canonical: bytes)),
+            let end = try? LogPosition(canonical: fields.bytes(0)),
+            let start = try? fields.unsigned(1), start <= end.page,
+            let size = try? fields.unsigned(2, in: 1...1 << 30)
+        else { return nil }
+        return State(end: end, start: Int(start), segmentBytes: Int(size))
+    }
+
+    private func save(_ state: State) throws {
+        let parts: [CBOR] = [
+            .bytes(state.end.encoded()), .unsigned(UInt64(state.start)),
+            .unsigned(UInt64(state.segmentBytes)),
+        ]
+        try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
+    }
+
+    /// Returns the stored state if its log continues the snapshot without a gap and doesn't end before it.
+    private func state(continuing cluster: SnapshotPostgresCluster) -> State? {
+        state.flatMap {
+            $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)
+                ? $0 : nil
+        }
+    }
+
+    private func file(ofSegment number: Int) -> String {
+        SnapshotStore.file(UInt64(number), in: store.directory)
+    }
+
+    // MARK: Receiving
+
+    /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
+    func rebase(after snapshot: VolumeRecord, in directory: String) throws {
+        var record = snapshot
+        record.lineages = CopyRules.lineages(after: snapshot.lineages, over: self.record?.lineages ?? [:])
+        guard let cluster = try SnapshotPostgresCluster(in: directory) else {
+            remove()
+            return try VolumeRecords(paths: paths).write(record)
+        }
+        var end = LogPosition(
+            identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
+        if let former = state(continuing: cluster) {
+            end.page = former.end.page
+            if !record.hasSeveralParts { record.time = max(record.time, self.record?.time ?? 0) }
+        } else {
+            remove()
+        }
+        try store.createDirectories()
+        try save(State(end: end, start: cluster.end, segmentBytes: cluster.control.segmentBytes))
+        SnapshotStore.removeContentFiles(store.directory) { $0 >= cluster.end / cluster.control.segmentBytes }
+        try VolumeRecords(paths: paths).write(record)
+    }
+
+    /// Appends a batch of log pages. Ignores a batch that doesn't start at the current position.
+    ///
+    /// - Parameter lineages: the home host's lineages. Empty if the batch has nothing new, or comes from an earlier release.
+    func append(_ batch: LogBatch, lineages: [String: Lineage] = [:]) throws {
+        guard var state, var record else { return }
+        if !lineages.isEmpty {
+            // Reject the log of a home host whose data was rolled back, because it doesn't continue this copy.
+            let continued: [String: Lineage] = record.lineages.filter {
+                !record.hasSeveralParts || lineages[$0.key] != nil
+            }
+            guard CopyRules.mayDelete(continued, beside: lineages) else { return }
+            try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
+            // Store the lineages even if the batch is ignored, because the home host treats the next response as an acknowledgment.
+            record.lineages.merge(lineages) { $1 }
+            try VolumeRecords(paths: paths).write(record)
+        }
+        guard batch.start.identity == state.end.identity, batch.start.page == state.end.page,
+            !batch.pages.isEmpty
+        else { return }
+        var written: [Int: SnapshotFile] = [:]
+        for (number, page) in batch.pages.enumerated() {
+            let last = state.end.page
+            let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
+            guard let position = PostgresLog.position(of: page),
+                number == 0 ? position == last : next.contains(position)
+            else { throw HostMessage.unexpected }
+            let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
+            let file = try written[segment] ?? SnapshotFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
+            state.end.page = position
+            guard number > 0 || StoredPostgresLog.isLonger(page, than: file, at: offset) else { continue }
+            if written.isEmpty {
+                try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
+            }
+            written[segment] = file
+            try file.write(page, at: offset)
+        }
+        for segment in written.keys { try DiskSpace.syncFile(file(ofSegment: segment)) }
+        if !written.isEmpty {
+            try DiskSpace.syncFile(store.directory + "/files")
+            try save(state)
+        }
+        guard batch.outcome == .complete, batch.time > record.time, !record.hasSeveralParts else { return }
+        record.time = batch.time
+        try VolumeRecords(paths: paths).write(record)
+    }
+
+    /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
+    private static func isLonger(_ page: [UInt8], than file: SnapshotFile, at offset: Int) -> Bool {
+        guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
+            return true
+        }
+        return held != page && (held.lastIndex { $0 != 0 } ?? 0) <= (page.lastIndex { $0 != 0 } ?? 0)
+    }
+
+    // MARK: Applying and removing the log
+
+    /// Moves the log into a snapshot that is about to become a volume. Safe to repeat after a crash.
+    func merge(into directory: String) throws {
+        if FileStatus(stateFile) != nil, let cluster = try SnapshotPostgresCluster(in: directory),
+            let state = state(continuing: cluster)
+        {
+            try write(state, into: cluster)
+        }
+        remove()
+    }
+
+    /// If the log has writes newer than the snapshot, applies them to a duplicate of the database's volume, and sets that
+    /// duplicate aside.
+    func setAside(besides directory: String, of source: String) throws {
+        defer { remove() }
+        guard FileStatus(stateFile) != nil, let original = try SnapshotPostgresCluster(in: directory),
+            let state = state(continuing: original), hasWrites(state, beyond: original),
+            let volume = volumes.map({ ManagedVolume($0, in: paths) }).first(where: {
+                $0.name == original.volume
+            })
+        else { return }
+        let draft: String = store.directory + "/later"
+        _ = try UserNamespaceRun.removeTrees([draft])
+        guard let cluster = try original.duplicate(into: draft) else { return }
+        try write(state, into: cluster)
+        let place: String = volume.setAsidePath(of: source, suffix: ManagedVolume.laterWritesSuffix, paths)
+        try volume.move("\(try SnapshotUnpacking.unpack(draft))/\(volume.name)", to: place, paths)
+    }
+
+    private func hasWrites(_ state: State, beyond cluster: SnapshotPostgresCluster) -> Bool {
+        guard state.end.page == cluster.end else { return true }
+        let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
+        guard
+            let page = try? SnapshotFile(file(ofSegment: number), O_RDONLY).read(
+                PostgresLog.pageBytes, at: offset),
+            PostgresLog.position(of: page) == cluster.end, let held = cluster.segment(number)
+        else { return false }
+        return StoredPostgresLog.isLonger(page, than: held, at: offset)
+    }
+
+    private func write(_ state: State, into original: SnapshotPostgresCluster) throws {
+        var cluster: SnapshotPostgresCluster = original
+        let size = state.segmentBytes
+        for number in state.start / size...state.end.page / size {
+            guard let source = try? SnapshotFile(file(ofSegment: number), O_RDONLY) else { continue }
+            let path = cluster.makeSegment(number)
+            let target = try SnapshotFile(path, O_RDWR | O_CREAT)
+            try target.resize(size)
+            let first = max(state.start, number * size)
+            let last = min(state.end.page, (number + 1) * size - 1)
+            for position in stride(from: first, through: last, by: PostgresLog.pageBytes) {
+                guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
+                    PostgresLog.position(of: page) == position,
+                    position < state.end.page
+                        || StoredPostgresLog.isLonger(page, than: target, at: position % size)
+                else { continue }
+                try target.write(page, at: position % size)
+            }
+            try DiskSpace.syncFile(path)
+        }
+        try cluster.save()
+    }
+
+    func remove() {
+        if unlink(stateFile) == 0 { try? DiskSpace.syncFile(store.directory) }
+        store.remove()
+    }
+
+    // MARK: Streaming from the home host
+
+    /// Receives log batches from the copy's source host until that host disconnects.
+    package static func receive(_ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths)
+        throws
+    {
+        var batch: LogBatch?
+        var lineages: [String: Lineage] = [:]
+        while true {
+            do {
+                let volumes = VolumeRecords(paths: paths).copies(of: [volume]).first?.volumes
+                let log = try volumes.map { try StoredPostgresLog(of: $0, paths) }
+                guard let log, let record = log.record, record.source == link.peer.host,
+                    link.peer.mayRun(record.workloads)
+                else {
+                    throw CommandError(
+                        "no copy of \(volume) from \(link.peer.host) was found", fix: "see mesh volume list")
+                }
+                if let batch { try log.append(batch, lineages: lineages) }
+                try link.send(.bytes(log.position.encoded()))
+            }
+            guard let bytes = try? link.receive(atMost: LogBatch.bytesMaximum) else { return }
+            batch = try LogBatch(canonical: bytes)
+            guard hasLineages else { continue }
+            lineages = try [String: Lineage](
+                CBORFields(array: CBOR(canonical: try link.receive(atMost: 1 << 20))), 0)
+        }
+    }
+}
