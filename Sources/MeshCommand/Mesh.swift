@@ -21,11 +21,11 @@ package enum MeshProcess {
 
     private static func dispatch() -> Never {
         if let link = MeshLink(calledAs: CommandLine.arguments.first) {
-            exit(ExitCodes.result { try link.run(Array(CommandLine.arguments.dropFirst())) })
+            exit(ExitCodes.exitCode { try link.run(Array(CommandLine.arguments.dropFirst())) })
         }
         if CommandLine.arguments.dropFirst().first == "compose" {
             let words = Array(CommandLine.arguments.dropFirst(2))
-            exit(ExitCodes.result { try ComposeCommand.run(words) })
+            exit(ExitCodes.exitCode { try ComposeCommand.run(words) })
         }
         if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
@@ -41,40 +41,42 @@ package enum MeshProcess {
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         AgentProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        exit(ExitCodes.result { try runCommand(Array(CommandLine.arguments.dropFirst())) })
+        exit(ExitCodes.exitCode { try runCommand(Array(CommandLine.arguments.dropFirst())) })
     }
 
     private static func runCommand(_ words: [String]) throws {
         if let list = CommandList.text(for: words) { return try StandardOutput.write(Array(list.utf8)) }
         if try ReceivedCommand.runIfNamed(words) { return }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
-            return try HostsAdd.answerAsMember(of: words[1])
+            return try HostsAdd.reportMembership(of: words[1])
         }
-        try HostInquiry.useForProjects()
-        try runPlain(try LeadingOptions.moved(in: words))
+        try HostInquiry.useRemoteProjects()
+        try runSubcommand(try LeadingOptions.normalized(in: words))
     }
 
     /// Runs one of mesh's own subcommands, on this host or on the one that `MESH_HOST` names.
-    static func runPlain(_ given: [String]) throws {
+    static func runSubcommand(_ given: [String]) throws {
         if let failure = UnknownCommand.failure(given) { throw failure }
         var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
         // Skip name resolution for a command received over ssh, because the sending machine has already resolved the names.
-        if !RemoteCommand.isReceived { (words, command) = try BareNames.qualify(words, of: command) }
+        if !RemoteCommand.isReceived { (words, command) = try NameQualifier.qualify(words, of: command) }
         if let project = command as? any ProjectCommand {
-            try HostInquiry.useForProjects(in: project.request.directories)
+            try HostInquiry.useRemoteProjects(in: project.request.directories)
             return try project.request.perform(words: words)
         }
         if let request = (command as? any ServiceCommand)?.serviceRequest {
-            return try ServiceRequest(request).answer().say()
+            return try ServiceRequest(request).answer().emit()
         }
-        if let host = try SSHHost.named() { try RemoteCommand(host: host, words: words).run(command) }
-        RemoteCommand.endWithConnection()
+        if let host = try SSHHost.fromEnvironment() {
+            try RemoteCommand(host: host, words: words).run(command)
+        }
+        RemoteCommand.exitOnDisconnect()
         try command.run()
     }
 
     private static func parse(_ words: [String]) throws -> any ParsableCommand {
         do { return try Mesh.parseAsRoot(words) } catch {
-            throw words.first.flatMap(ComposeVerb.init)?.refusal(among: words) ?? error
+            throw words.first.flatMap(ComposeSubcommand.init)?.unsupportedOptionError(among: words) ?? error
         }
     }
 }

@@ -39,13 +39,13 @@ struct Reload: Command {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let instances = try instances()
         // Compile all configurations before sending any, so that an invalid file can't leave only some instances reloaded.
         let configurations: [WorkloadConfiguration] = try instances.map { try configuration(for: $0) }
         let bodies: [[UInt8]] = configurations.map { $0.encoded() }
         let results = AdminClient.send(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
-        var outcomes = Outcomes(json: options.json)
+        var outcomes = InstanceOutcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK:
@@ -56,16 +56,16 @@ struct Reload: Command {
                     ["changed": .list(changed.map(JSON.text))])
             case .success(let answer):
                 let reason = answer.text.isEmpty ? "status \(answer.status)" : answer.text
-                outcomes.fail(
+                outcomes.addFailure(
                     instance, "refused the configuration: \(reason)",
                     fix: "the old configuration stays in effect; correct the file, or restart the workload")
             case .failure(let failure):
-                outcomes.fail(
+                outcomes.addFailure(
                     instance, failure.description,
                     fix: "the old configuration stays in effect; see mesh status")
             }
         }
-        var answer: CommandOutput = outcomes.answer
+        var answer: CommandOutput = outcomes.commandOutput
         let warnings: Set<String> = Set(
             configurations.flatMap(\.egressWarnings).map { "mesh: warning: \($0.error)" })
         answer.warning += warnings.sorted().map { Table.sanitized($0) + "\n" }.joined()
@@ -108,7 +108,7 @@ struct Reload: Command {
                 fix: "specify the workload's own file with --config", exitCode: 2)
         }
         let flags = instance.flags
-        var merged = compiled.onto(instance.configuration)
+        var merged = compiled.merged(instance.configuration)
         flags.apply(&merged)
         if flags.givesCommand, let running = instance.configuration { merged.command = running.command }
         if let contradiction = merged.contradictions().first {
@@ -145,7 +145,7 @@ extension CompiledConfiguration {
     /// Returns this configuration, with the running values of the keys that need a restart to change and that the file omits.
     /// Keys that grant permissions are never carried over, so removing a line from the file revokes the permission. Permissions
     /// granted by flags are added again afterwards (see `LaunchFlags`).
-    func onto(_ running: WorkloadConfiguration?) -> WorkloadConfiguration {
+    func merged(_ running: WorkloadConfiguration?) -> WorkloadConfiguration {
         guard let running else { return configuration }
         var merged = configuration
         merged.workload = running.workload

@@ -16,10 +16,10 @@ struct Shutdown: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let instances = try Instance.named(workload, in: options.directories.paths)
         let results = AdminClient.send(instances.map { ($0.socket, .post("/shutdown")) })
-        var outcomes = Outcomes(json: options.json)
+        var outcomes = InstanceOutcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK:
@@ -27,16 +27,16 @@ struct Shutdown: Command {
             // Treat an instance that exited before it could answer as a success.
             case .failure(.gone): outcomes.add(instance, OutcomeText("already stopped", json: "has ended"))
             case .success(let answer):
-                outcomes.fail(
+                outcomes.addFailure(
                     instance,
                     "refused to stop: \(answer.text.isEmpty ? "status \(answer.status)" : answer.text)",
                     fix: "stop its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
             case .failure(let failure):
-                outcomes.fail(
+                outcomes.addFailure(
                     instance, failure.description,
                     fix: "stop its launcher (process \(instance.report["launcher_pid"].integer ?? 0))")
             }
         }
-        return outcomes.answer
+        return outcomes.commandOutput
     }
 }

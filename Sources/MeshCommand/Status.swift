@@ -27,21 +27,21 @@ struct Status: Command {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let guests: [GuestInstance] =
             hosts.value.isWholeDomain ? workload.map { GuestInstance.named($0, in: paths) } ?? [] : []
         let guestText: String =
             guests.table + guests.runsInGuestMessage("for its calls and peers, run mesh status")
         var answer: CommandOutput
-        if let found = try elsewhere(paths, guests) {
+        if let found = try remoteStatus(paths, guests) {
             answer = found
         } else if !guests.isEmpty,
             try !Instance.all(in: paths).contains(where: { $0.matchesName(workload ?? "") })
         {
             return CommandOutput(text: options.json ? Self.json(.list([]), guests) : guestText)
         } else {
-            answer = try here(paths, guests)
+            answer = try localStatus(paths, guests)
         }
         if !options.json, !guests.isEmpty { answer.text += "\n" + guestText }
         return answer
@@ -51,7 +51,7 @@ struct Status: Command {
         "\(JSON.object([.init(key: "instances", value: instances)] + guests.jsonMembers))\n"
     }
 
-    private func here(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput {
+    private func localStatus(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput {
         let instances =
             try workload.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
@@ -67,7 +67,7 @@ struct Status: Command {
                     + host.troubleLines)
         }
         let shown: [Instance] = instances.filter {
-            workload != nil || !$0.isReady || !fold.folds($0.workload)
+            workload != nil || !$0.isReady || !fold.hides($0.workload)
         }
         return CommandOutput(
             text: StatusReport.text(shown, host, isDetailed: workload != nil)
@@ -75,7 +75,7 @@ struct Status: Command {
     }
 
     /// Returns the status from other hosts, or nil if this host should answer instead.
-    private func elsewhere(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
+    private func remoteStatus(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
         guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainView(hosts.value, paths, about: workload)
@@ -83,7 +83,7 @@ struct Status: Command {
             !$0.report["instances"].list.isEmpty
         }
         guard !reports.isEmpty else {
-            view.tellWarning()
+            view.printWarning()
             if view.includesOwn { return nil }
             throw CommandError("no such instance on \(hosts.host ?? "")", fix: "see mesh ps")
         }

@@ -7,7 +7,7 @@ struct Version: Command {
 
     @Flag(help: "Print the output as JSON.") var json = false
 
-    func answer() -> CommandOutput {
+    func makeOutput() -> CommandOutput {
         CommandOutput(
             text: json
                 ? "\(JSON.object(["version": .text(Release.version)]))\n" : "mesh \(Release.version)\n")

@@ -27,7 +27,7 @@ struct Whois: Command {
     /// The argument without a port, because programs usually log addresses with their ports.
     private var subject: String { NetworkLiteral.isAddress(given) ? given : Whois.host(given) ?? given }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let instances = try Instance.all(in: options.directories.paths)
         let isAddress = NetworkLiteral.isAddress(subject)
         let isFlow =
@@ -37,8 +37,8 @@ struct Whois: Command {
                 "\"\(subject)\" is neither an address nor a flow ID",
                 fix: "specify an address such as 10.198.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
         }
-        var found = isAddress ? addresses(instances) : flows(instances)
-        if found.isEmpty, isFlow { found = endedFlows() }
+        var found = isAddress ? findByAddress(instances) : findLiveFlows(instances)
+        if found.isEmpty, isFlow { found = findClosedFlows() }
         if options.json {
             let list = JSON.list(found.map(\.json))
             return CommandOutput(text: "\(JSON.object(["found": list]))\n", exitCode: found.isEmpty ? 1 : 0)
@@ -55,7 +55,7 @@ struct Whois: Command {
 
     private typealias Finding = (line: String, json: JSON)
 
-    private func addresses(_ instances: [Instance]) -> [Finding] {
+    private func findByAddress(_ instances: [Instance]) -> [Finding] {
         var found: [Finding] = []
         func add(_ instance: Instance, _ identity: String, _ how: String) {
             found.append(
@@ -89,7 +89,7 @@ struct Whois: Command {
             }
         }
         if found.isEmpty, let address = IPAddress(literal: subject) {
-            found = instancesOfOrders(at: address, instances)
+            found = findByInstanceAddress(at: address, instances)
         }
         guard found.isEmpty else { return found }
         for (instance, flow) in Flow.live(of: instances) {
@@ -102,7 +102,7 @@ struct Whois: Command {
     }
 
     /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
-    private func instancesOfOrders(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
+    private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
         guard let number = instances.lazy.compactMap({ $0.meshAddress(address) }).first else { return [] }
         return (AddressBook(options.directories.paths)?.holders(at: number) ?? []).compactMap { holder in
             holder.label.map { label in
@@ -117,7 +117,7 @@ struct Whois: Command {
         }
     }
 
-    private func flows(_ instances: [Instance]) -> [Finding] {
+    private func findLiveFlows(_ instances: [Instance]) -> [Finding] {
         Flow.live(of: instances).filter { $0.flow.id.hasPrefix(subject.lowercased()) }.map { instance, flow in
             (
                 Table.sanitized(
@@ -129,7 +129,7 @@ struct Whois: Command {
     }
 
     /// Finds the matching closed flows in the records, using the last line from each end.
-    private func endedFlows() -> [Finding] {
+    private func findClosedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
         _ = Array(StoredRecords.all(in: options.directories.paths).reversed()).forEachLine { file, line in

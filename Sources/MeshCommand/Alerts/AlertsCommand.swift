@@ -25,7 +25,7 @@ struct AlertsShow: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         let hosts = try runner.flatMap { try DomainHosts($0) }
         let alerts = try StoredAlerts(options.directories.paths)
@@ -77,7 +77,7 @@ struct AlertsTest: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let receivers = try StoredAlerts(paths).settings.receivers
         let host = ImageHost.name(paths)

@@ -50,22 +50,22 @@ struct AppliedFiles {
         searchPath = isForOtherHost ? nil : getenv("PATH").map { String(cString: $0) } ?? ""
         var composed = [String]()
         var grouped = [String]()
-        for path in try ComposeDirectory.named(paths, selection).map(UnitSearch.path) {
+        for path in try ComposeDirectory.filesToApply(paths, selection).map(UnitSearch.path) {
             if let (template, unit) = AppliedFiles.template(of: path) {
                 try add(template, as: unit)
                 continue
             }
             // Keep the path with its symbolic links unresolved, because a compose project is named after the path as typed.
-            let typed: String = TypedPath.whole(path)
+            let typed: String = LogicalPath.absolute(path)
             let real = try AppliedFiles.realPath(FileStatus(typed) == nil ? path : typed)
             guard FileStatus(real)?.isDirectory == true else {
                 let bytes = try ConfigurationCompiler.readFile(real, atMost: Limits.composeFileBytesMaximum)
                 if !composed.isEmpty, ComposeDirectory.isEmpty(bytes) { continue }
-                if ComposeDirectory.isOne(bytes, path: real)
+                if ComposeDirectory.isComposeFile(bytes, path: real)
                     || !composed.isEmpty && ComposeDirectory.isOverride(bytes)
                 {
                     composed.append(typed)
-                } else if AppliedManifests.isOne(bytes) {
+                } else if AppliedManifests.isManifest(bytes) {
                     grouped.append(real)
                 } else {
                     try add(real, as: real, called: path)
@@ -74,13 +74,14 @@ struct AppliedFiles {
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
             // Ignore the compose file if there is a Procfile, which describes the same application for hosts without containers.
-            let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: typed) : nil
+            let project =
+                FileStatus(real + "/Procfile") == nil ? ComposeDirectory.composeFile(in: typed) : nil
             if let project { composed.append(project) }
-            for name in FileBytes.names(in: real) where AppliedFiles.isPromising(name) {
-                if project != nil, ComposeDirectory.isNamed(name) { continue }
+            for name in FileBytes.names(in: real) where AppliedFiles.hasSupportedName(name) {
+                if project != nil, ComposeDirectory.isDefaultFileName(name) { continue }
                 let file = "\(real)/\(name)"
                 guard FileStatus(file)?.isDirectory == false else { continue }
-                if AppliedManifests.isOne(path: file) {
+                if AppliedManifests.isManifest(path: file) {
                     grouped.append(file)
                 } else {
                     try add(file, as: file, isFound: true)
@@ -92,27 +93,27 @@ struct AppliedFiles {
                     fix: "specify a file, or add \"mesh: 1\" at the top of a config file", exitCode: 2)
             }
         }
-        for file in composed { try AlertsFile.refuse(inCompose: file) }
+        for file in composed { try AlertsFile.rejectAlerts(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
                 composed, selection, isSearched: paths.isEmpty && selection.file.isEmpty,
                 trustDomain: trustDomain,
                 directories: directories,
                 runsCommands: runsCommands)
-            take(project.workloads)
+            addWorkloads(project.workloads)
             compose = project
         }
         if !grouped.isEmpty {
             let found = try AppliedManifests(
                 grouped, namespace: selection.projectName ?? "default", trustDomain: trustDomain,
                 directories: directories)
-            take(found.workloads)
+            addWorkloads(found.workloads)
             manifests = found
         }
-        try refuseTwins()
+        try rejectDuplicateNames()
     }
 
-    private mutating func take(_ found: [AppliedWorkload]) {
+    private mutating func addWorkloads(_ found: [AppliedWorkload]) {
         workloads += found.map { workload in
             var workload = workload
             workload.spec.inheritedEnvironment = AppliedFiles.inheritedEnvironment()
@@ -140,11 +141,11 @@ struct AppliedFiles {
             }
             rest.append(found.spec.workload)
         }
-        return withNeeds ? self.withNeeds(rest) : workloads.filter { rest.contains($0.spec.workload) }
+        return withNeeds ? self.withDependencies(rest) : workloads.filter { rest.contains($0.spec.workload) }
     }
 
     /// Returns the named workloads and their transitive dependencies.
-    func withNeeds(_ names: [WorkloadName]) -> [AppliedWorkload] {
+    func withDependencies(_ names: [WorkloadName]) -> [AppliedWorkload] {
         var (rest, chosen): ([WorkloadName], Set<WorkloadName>) = (names, [])
         while let name = rest.popLast() {
             guard chosen.insert(name).inserted else { continue }
@@ -153,7 +154,7 @@ struct AppliedFiles {
         return workloads.filter { chosen.contains($0.spec.workload) }
     }
 
-    private static func isPromising(_ name: String) -> Bool {
+    private static func hasSupportedName(_ name: String) -> Bool {
         name == "Procfile" || [".yaml", ".yml", ".service"].contains { name.hasSuffix($0) }
     }
 
@@ -184,14 +185,14 @@ struct AppliedFiles {
         var bytes = try ConfigurationCompiler.readFile(path)
         // Decrypt only files that contain the key `mesh`, which SOPS leaves readable. Other encrypted files in a directory aren't
         // needed.
-        if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
+        if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.decryptIfNeeded(bytes, at: path) }
         let directory = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
             !isFound || bytes.contains("mesh:".utf8)
         {
             return try add(alerts: bytes, of: source)
         }
-        let isOurs = AppliedFiles.isOurs(bytes)
+        let isOurs = AppliedFiles.isWorkloadConfig(bytes)
         let found: [AppliedWorkload]
         if !isOurs,
             let others = try AppliedPrograms(
@@ -207,7 +208,7 @@ struct AppliedFiles {
             return
         }
         for var workload in found {
-            try refuseMissing(workload)
+            try requireProgramExists(workload)
             workload.spec.inheritedEnvironment = AppliedFiles.inheritedEnvironment()
             workloads.append(workload)
         }
@@ -225,7 +226,7 @@ struct AppliedFiles {
 
     /// Returns whether the file is a mesh workload config: its first key is `mesh`, and it isn't another kind of config, such as
     /// a node's.
-    private static func isOurs(_ bytes: [UInt8]) -> Bool {
+    private static func isWorkloadConfig(_ bytes: [UInt8]) -> Bool {
         guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         let first = String(decoding: text, as: UTF8.self).lines.first {
             $0.contains { !$0.isWhitespace } && !$0.hasPrefix("#") && !$0.hasPrefix("---")
@@ -259,21 +260,21 @@ struct AppliedFiles {
         return workload
     }
 
-    private func refuseMissing(_ workload: AppliedWorkload) throws(CommandError) {
+    private func requireProgramExists(_ workload: AppliedWorkload) throws(CommandError) {
         // Programs inside an image are checked at launch.
         guard workload.configuration.image.name.isEmpty else { return }
         for program in workload.configuration.programs where !program.hasImage {
             let directory = program.directory ?? ""
-            try refuseMissing(
+            try requireProgramExists(
                 program.command,
                 in: directory.hasPrefix("/") ? directory : "\(workload.spec.directory)/\(directory)",
                 of: workload)
         }
         let words = workload.configuration.command
-        if !words.isEmpty { try refuseMissing(words, in: workload.spec.directory, of: workload) }
+        if !words.isEmpty { try requireProgramExists(words, in: workload.spec.directory, of: workload) }
     }
 
-    private func refuseMissing(
+    private func requireProgramExists(
         _ words: [String], in directory: String, of workload: AppliedWorkload
     ) throws(CommandError) {
         // If the command is wrapped in `hold --`, which supervises a program that daemonizes, check the wrapped program.
@@ -293,7 +294,7 @@ struct AppliedFiles {
         }
     }
 
-    private func refuseTwins() throws(CommandError) {
+    private func rejectDuplicateNames() throws(CommandError) {
         var sources: [WorkloadName: String] = [:]
         for workload in workloads {
             let name = workload.spec.workload
@@ -308,7 +309,7 @@ struct AppliedFiles {
     /// Adds the digests of their images to the specs.
     ///
     /// - Parameter pulled: the workloads whose missing images are pulled.
-    mutating func takeImages(in paths: MeshPaths, pulling pulled: Set<WorkloadName>, isFresh: Bool = false)
+    mutating func resolveImages(in paths: MeshPaths, pulling pulled: Set<WorkloadName>, isFresh: Bool = false)
         throws(CommandError)
     {
         for pulls in [true, false] {
@@ -316,15 +317,15 @@ struct AppliedFiles {
                 pulled.contains(workloads[$0].spec.workload) == pulls
             }
             var chosen: [AppliedWorkload] = indices.map { workloads[$0] }
-            try AppliedImages.complete(&chosen, in: paths, pulls: pulls, isFresh: isFresh)
+            try AppliedImages.resolveImages(&chosen, in: paths, pulls: pulls, isFresh: isFresh)
             for (index, workload) in zip(indices, chosen) { workloads[index] = workload }
         }
-        SharedVolumes.complete(&workloads, in: paths)
+        SharedVolumes.addSharedVolumes(&workloads, in: paths)
     }
 
     /// Throws if a symbolic link points out of a writable bind mount. Call this before building or running anything from the files.
-    func refuseEscapes(_ paths: MeshPaths) throws(CommandError) {
-        try AppliedMounts.refuseEscapes(of: workloads, compose, paths)
+    func rejectSymlinkEscapes(_ paths: MeshPaths) throws(CommandError) {
+        try AppliedMounts.rejectSymlinkEscapes(of: workloads, compose, paths)
     }
 
     /// Assigns each mount its role. Volumes declared by an image are included only once the image is stored on this host.
@@ -338,7 +339,7 @@ struct AppliedFiles {
 
     /// Records in each spec the settings that have no effect. Those of a compose file as a whole are recorded in all its services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
-        let found = IgnoredSettings.gaps(in: workloads, isInDomain: isInDomain, paths)
+        let found = IgnoredSettings.coverageGaps(in: workloads, isInDomain: isInDomain, paths)
         let data = DataWarnings(workloads, paths)
         dataWarnings = data.lines
         let misplaced = compose?.ignoredSettings.map(\.error) ?? []

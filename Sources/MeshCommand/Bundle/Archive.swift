@@ -38,12 +38,12 @@ struct Archive {
     }
 
     /// The archive as a gzip file, including the two zero blocks that terminate a tar archive.
-    var gzip: [UInt8] { Gzip.stored(bytes + [UInt8](repeating: 0, count: 1024)) }
+    var gzip: [UInt8] { Gzip.wrapUncompressed(bytes + [UInt8](repeating: 0, count: 1024)) }
 }
 
 /// Writes gzip files without compression (RFC 1951 stored blocks), which every reader accepts and which need no library.
 enum Gzip {
-    static func stored(_ bytes: [UInt8]) -> [UInt8] {
+    static func wrapUncompressed(_ bytes: [UInt8]) -> [UInt8] {
         var out: [UInt8] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 3]
         out.reserveCapacity(bytes.count + bytes.count / 65_535 * 5 + 32)
         var start = 0

@@ -26,7 +26,7 @@ struct BundleCommand: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let now = WallTime.currentSeconds()
         let stamp = WallTime.rfc3339(seconds: now).filter { $0.isNumber || $0 == "T" || $0 == "Z" }
         let path = output ?? "mesh-bundle-\(stamp).tar.gz"

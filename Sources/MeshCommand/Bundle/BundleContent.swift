@@ -22,15 +22,15 @@ struct BundleContent {
 
     mutating func gather() throws {
         add("versions.txt", BundleContent.versions)
-        addAnswer("check.txt", of: Check.self, [])
-        addAnswer("status.txt", of: Status.self, [])
-        addAnswer("node-status.json", of: NodeStatusCommand.self, ["--json"])
-        addAnswer("trust.json", of: TrustShow.self, ["--json"])
-        addAnswer(
+        addCommandOutput("check.txt", of: Check.self, [])
+        addCommandOutput("status.txt", of: Status.self, [])
+        addCommandOutput("node-status.json", of: NodeStatusCommand.self, ["--json"])
+        addCommandOutput("trust.json", of: TrustShow.self, ["--json"])
+        addCommandOutput(
             "flows-ended.json", of: Flows.self,
             ["--ended", "--last", "\(BundleContent.endedFlows)", "--json"])
-        addAnswer("edges.json", of: Edges.self, ["--json"])
-        addAnswer("records-verify.txt", of: RecordsVerify.self, [])
+        addCommandOutput("edges.json", of: Edges.self, ["--json"])
+        addCommandOutput("records-verify.txt", of: RecordsVerify.self, [])
         addFile("node.yaml", paths.nodeConfigurationFile)
         addFile("node.log", paths.nodeLog)
         for instance in try Instance.all(in: paths) { add(instance) }
@@ -74,13 +74,14 @@ struct BundleContent {
         add(name, text)
     }
 
-    private mutating func addAnswer<V: Command>(_ name: String, of subcommand: V.Type, _ arguments: [String])
-    {
+    private mutating func addCommandOutput<V: Command>(
+        _ name: String, of subcommand: V.Type, _ arguments: [String]
+    ) {
         var place: [String] = []
         if let directory = self.directories.runtimeDirectory { place += ["--runtime-dir", directory] }
         if let directory = self.directories.stateDirectory { place += ["--state-dir", directory] }
         do {
-            let answer = try subcommand.parse(arguments + place).answer()
+            let answer = try subcommand.parse(arguments + place).makeOutput()
             add(name, answer.text + answer.warning)
         } catch {
             add(name, "\(error)\n")

@@ -22,7 +22,7 @@ struct Check: Command {
     @Flag(help: "Show all lines, even in a terminal.") var all = false
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
             return output(GuestChecks.findings(issuer, paths), forecast: [])
@@ -30,14 +30,14 @@ struct Check: Command {
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
         findings += HostChecks.findings()
         findings += UserChecks.findings()
-        if let limits = HostLimits.survey() { findings.append(limits.finding) }
+        if let limits = HostLimits.probe() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
-        findings += ReachChecks.findings(paths)
+        findings += ReachabilityChecks.findings(paths)
         findings += ClosedPorts.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
         findings += GuestTokenChecks.findings(paths)
-        findings += SealChecks.findings(paths)
+        findings += OrderEncryptionChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
         findings += ProjectChecks.findings(paths)

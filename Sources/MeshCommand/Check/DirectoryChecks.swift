@@ -12,17 +12,17 @@ import Workloads
 enum DirectoryChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
         [
-            directory("runtime folder", paths.runtime), directory("state folder", paths.state),
-            space(paths.state),
-            node(paths), otherHosts(paths), trust(paths),
+            checkDirectory("runtime folder", paths.runtime), checkDirectory("state folder", paths.state),
+            checkDiskSpace(paths.state),
+            checkNode(paths), checkNodeConfiguration(paths), checkTrustDomain(paths),
         ]
     }
 
     /// Checks that a directory is owned by this user, writable by this user and not by others, or that it can be created.
-    static func directory(_ subject: String, _ path: String) -> Finding {
+    static func checkDirectory(_ subject: String, _ path: String) -> Finding {
         let owner = geteuid()
         guard let status = FileStatus(path) else {
-            let parent = nearest(above: path)
+            let parent = nearestExistingDirectory(above: path)
             guard access(parent, W_OK | X_OK) == 0 else {
                 return .bad(
                     subject, "\(path) doesn't exist, and \(parent) isn't writable",
@@ -50,7 +50,7 @@ enum DirectoryChecks {
         return .ok(subject, path)
     }
 
-    private static func nearest(above path: String) -> String {
+    private static func nearestExistingDirectory(above path: String) -> String {
         var path = path[...]
         while let slash = path.lastIndex(of: "/"), slash != path.startIndex {
             path = path[..<slash]
@@ -60,9 +60,9 @@ enum DirectoryChecks {
     }
 
     /// Checks the free disk space. Records, tombstones and keys are small, but a full disk prevents workloads from starting.
-    private static func space(_ path: String) -> Finding {
+    private static func checkDiskSpace(_ path: String) -> Finding {
         var file = statvfs()
-        let directory = FileStatus(path) == nil ? nearest(above: path) : path
+        let directory = FileStatus(path) == nil ? nearestExistingDirectory(above: path) : path
         guard statvfs(directory, &file) == 0 else {
             return .note(
                 "disk", "cannot determine the free space in \(directory): \(errorText(errno))",
@@ -78,7 +78,7 @@ enum DirectoryChecks {
         return .ok("disk", "\(HumanReadable.bytes(free)) are free for \(path)")
     }
 
-    private static func node(_ paths: MeshPaths) -> Finding {
+    private static func checkNode(_ paths: MeshPaths) -> Finding {
         if let socket = Socket.connected(to: paths.topicsSocket, isBlocking: true) {
             close(socket)
             return .ok("node", "runs")
@@ -93,7 +93,7 @@ enum DirectoryChecks {
     }
 
     /// Reports the listen addresses and seed hosts in the node's config file.
-    private static func otherHosts(_ paths: MeshPaths) -> Finding {
+    private static func checkNodeConfiguration(_ paths: MeshPaths) -> Finding {
         let file = paths.nodeConfigurationFile
         guard FileStatus(file) != nil else {
             return .ok("other hosts", "none configured in \(file)")
@@ -117,7 +117,7 @@ enum DirectoryChecks {
 
     /// Checks the expiry of the trust domain's certificates. A local domain's issuer renews itself at half its lifetime; in other
     /// domains the renewal has to be requested.
-    private static func trust(_ paths: MeshPaths) -> Finding {
+    private static func checkTrustDomain(_ paths: MeshPaths) -> Finding {
         do throws(CommandError) {
             guard let files = try TrustFiles(paths) else {
                 return .ok("trust", "no trust domain yet; the first launch creates a local one")

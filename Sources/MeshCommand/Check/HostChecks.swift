@@ -9,13 +9,14 @@ import SystemIO
 enum HostChecks {
     static func findings() -> [Finding] {
         [
-            kernel(kernelRelease), seccomp(), clock(WallTime.currentSeconds()), descriptors(), lockedMemory(),
-            programs(),
+            checkKernel(kernelRelease), checkSeccomp(), checkClock(WallTime.currentSeconds()),
+            checkDescriptorLimit(), checkLockedMemory(),
+            checkExecutables(),
         ]
-            + [appArmor(), load()].compactMap { $0 }
+            + [checkAppArmor(), checkLoad()].compactMap { $0 }
     }
 
-    private static func appArmor() -> Finding? {
+    private static func checkAppArmor() -> Finding? {
         guard let hasProfile = SecurityModule.hasImageProfile else { return nil }
         guard !hasProfile else { return .ok("AppArmor", "the host's profiles don't apply inside images") }
         let settle: String = Directory.parent(of: ProgramSearch.ownDirectory) + "/lib/mesh/settle"
@@ -26,14 +27,14 @@ enum HostChecks {
             fix: access(settle, X_OK) == 0 ? "as root: \(settle) install" : "install mesh as root")
     }
 
-    private static func load() -> Finding? {
+    private static func checkLoad() -> Finding? {
         HostLoad.overloadNote.map {
             .note("load", "\($0), so other hosts and programs may appear unresponsive", fix: "see mesh top")
         }
     }
 
     /// Checks for seccomp support. Without it, every process except the user-space stack still runs, with weaker confinement.
-    private static func seccomp() -> Finding {
+    private static func checkSeccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
                 "seccomp",
@@ -45,7 +46,7 @@ enum HostChecks {
     }
 
     /// Checks the limit on locked memory. A sidecar locks two pages, plus one per 63 sessions; the node and the issuer lock two each.
-    private static func lockedMemory() -> Finding {
+    private static func checkLockedMemory() -> Finding {
         var limit = rlimit()
         // 8 is RLIMIT_MEMLOCK, which isn't imported into Swift.
         getrlimit(__rlimit_resource_t(8), &limit)
@@ -73,7 +74,7 @@ enum HostChecks {
     }
 
     /// Checks the kernel version. mesh needs close_range(2) from Linux 5.9, and images also need mount_setattr(2) from 5.12.
-    static func kernel(_ release: String) -> Finding {
+    static func checkKernel(_ release: String) -> Finding {
         let numbers = release.split { $0 == "." || $0 == "-" }.prefix(2).compactMap { Int($0) }
         guard numbers.count == 2, (numbers[0], numbers[1]) >= (5, 9) else {
             return .bad("kernel", "Linux \(release) is too old", fix: "use Linux 5.12 or later")
@@ -87,7 +88,7 @@ enum HostChecks {
     }
 
     /// Checks the system clock. Certificates are valid for an hour, so a larger clock error closes every flow.
-    static func clock(_ now: Int) -> Finding {
+    static func checkClock(_ now: Int) -> Finding {
         let text = WallTime.rfc3339(seconds: now)
         // The plausible range is 2025-01-01 to 2100-01-01.
         guard (1_735_689_600..<4_102_444_800).contains(now) else {
@@ -102,7 +103,7 @@ enum HostChecks {
     }
 
     /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most 10,000 flows.
-    private static func descriptors() -> Finding {
+    private static func checkDescriptorLimit() -> Finding {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let most = limit.rlim_max
@@ -116,7 +117,7 @@ enum HostChecks {
     }
 
     /// Checks that mesh's other executables are in the same directory as this one.
-    private static func programs() -> Finding {
+    private static func checkExecutables() -> Finding {
         let path = realpath("/proc/self/exe", nil)
         defer { free(path) }
         let own = path.map { String(cString: $0) } ?? ""

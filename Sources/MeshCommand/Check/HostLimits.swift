@@ -6,25 +6,25 @@ import Workloads
 
 struct HostLimits {
     /// A resource that can't be limited on this host, with the reason and the fix.
-    struct Lack: Equatable {
+    struct UnsupportedLimit: Equatable {
         /// The resource: `memory`, `processors` or `processes`.
         let what: String
         let why: String
         let fix: String
     }
 
-    let lacks: [Lack]
+    let lacks: [UnsupportedLimit]
 
     /// - Parameter text: the output of `mesh-launch --limits`.
     init(parsing text: String) {
         lacks = text.split(separator: "\n").compactMap { line in
             let parts = line.split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
-            return parts.count == 3 ? Lack(what: parts[0], why: parts[1], fix: parts[2]) : nil
+            return parts.count == 3 ? UnsupportedLimit(what: parts[0], why: parts[1], fix: parts[2]) : nil
         }
     }
 
     /// Runs `mesh-launch --limits` and parses its output. Returns nil if the program is missing or fails.
-    static func survey() -> HostLimits? {
+    static func probe() -> HostLimits? {
         guard let launcher = ProgramSearch.findMeshProgram("mesh-launch"),
             let run = try? ToolRun.run([launcher, "--limits"]), run.status == 0
         else { return nil }
@@ -55,7 +55,7 @@ struct HostLimits {
     /// Returns notes on requested limits that this host can't enforce. The host is probed only if a workload sets a limit.
     static func notes(on wanted: [WorkloadConfiguration]) -> [String] {
         guard wanted.contains(where: \.limits.isSet) else { return [] }
-        return survey()?.notes(on: wanted) ?? []
+        return probe()?.notes(on: wanted) ?? []
     }
 
     private static func list(_ words: [String]) -> String {

@@ -12,14 +12,15 @@ enum InstanceChecks {
             let instances = try Instance.all(in: paths)
             if instances.isEmpty { return [.ok("workloads", "none running")] }
             return instances.flatMap {
-                [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0) + callersAddresses($0)
-            } + egress(instances)
+                [checkCertificate($0), checkPeers($0)] + checkReplicatedState($0) + checkLossyLinks($0)
+                    + checkZombies($0) + checkSourceAddress($0)
+            } + checkEgress(instances)
         } catch {
             return [.bad("workloads", error.what, fix: error.fix)]
         }
     }
 
-    private static func egress(_ instances: [Instance]) -> [Finding] {
+    private static func checkEgress(_ instances: [Instance]) -> [Finding] {
         EgressProblem.all(in: instances.compactMap(\.configuration)).map {
             .note("egress", $0.summary, fix: $0.error.fix)
         }
@@ -27,7 +28,7 @@ enum InstanceChecks {
 
     /// Checks the instance's certificate. A leaf certificate is renewed at half its lifetime, so one that isn't renewed by 66 %
     /// indicates a problem.
-    private static func certificate(_ instance: Instance) -> Finding {
+    private static func checkCertificate(_ instance: Instance) -> Finding {
         let subject = "\(instance.workload) (\(instance.label))"
         if case .failure(let failure) = instance.status {
             return .bad(
@@ -62,7 +63,7 @@ enum InstanceChecks {
     }
 
     /// Returns a finding if the instance's replicated state has a problem, or an empty array otherwise.
-    private static func state(_ instance: Instance) -> [Finding] {
+    private static func checkReplicatedState(_ instance: Instance) -> [Finding] {
         guard let trouble = instance.stateStoreProblem else { return [] }
         let subject = "\(instance.workload) (\(instance.label)) state"
         return [
@@ -86,7 +87,7 @@ enum InstanceChecks {
 
     /// Warns that with the `slirp` datapath, the programs that this instance calls can't connect back to the source address that
     /// they see.
-    private static func callersAddresses(_ instance: Instance) -> [Finding] {
+    private static func checkSourceAddress(_ instance: Instance) -> [Finding] {
         guard instance.report["datapath"].text == "slirp",
             FileStatus(instance.directory + "/" + InstanceAddressInfo.fileName) != nil
         else { return [] }
@@ -101,7 +102,7 @@ enum InstanceChecks {
         ]
     }
 
-    private static func lossyLinks(_ instance: Instance) -> [Finding] {
+    private static func checkLossyLinks(_ instance: Instance) -> [Finding] {
         instance.report["peers"].list.filter { $0["lacks_bbr"].bool == true }.map {
             .note(
                 "\(instance.workload) (\(instance.label)) link",
@@ -112,7 +113,7 @@ enum InstanceChecks {
     }
 
     /// Warns about many zombie processes. A program that runs as PID 1 inherits all orphans, and most programs never reap them.
-    private static func zombies(_ instance: Instance) -> [Finding] {
+    private static func checkZombies(_ instance: Instance) -> [Finding] {
         guard let process = instance.report["workload_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.configuration?.images.isEmpty == false,
             case let count = ProcessUsage.zombieCount(below: process), count > 100
@@ -124,7 +125,7 @@ enum InstanceChecks {
         ]
     }
 
-    private static func peers(_ instance: Instance) -> Finding {
+    private static func checkPeers(_ instance: Instance) -> Finding {
         let subject = "\(instance.workload) (\(instance.label)) peers"
         let peers = instance.report["peers"].list
         let waiting = peers.filter { $0["state"].text != "connected" }

@@ -4,7 +4,7 @@ import HostSupport
 import SidecarProtocol
 
 extension InternetSearchStatus {
-    var words: String {
+    var summary: String {
         guard problem.isEmpty else { return "cannot search for other hosts: \(problem)" }
         guard searches > 0 else {
             return "searching for other hosts, but no DHT node has responded yet"
@@ -19,16 +19,16 @@ extension InternetSearchStatus {
     }
 
     /// The status as a sentence, for printing below a table.
-    var line: String { "On the internet: \(words).\n" }
+    var summaryLine: String { "On the internet: \(summary).\n" }
 
     var finding: Finding {
         let subject = "hosts on the internet"
         guard problem.isEmpty else {
             return .note(
-                subject, words,
+                subject, summary,
                 fix: "allow outbound UDP on this host, or list other DHT nodes under bootstrap in node.yaml")
         }
-        return .ok(subject, words)
+        return .ok(subject, summary)
     }
 
     var json: JSON {

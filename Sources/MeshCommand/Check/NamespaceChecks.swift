@@ -7,7 +7,7 @@ import Workloads
 
 enum NamespaceChecks {
     static func findings(_ probe: NamespaceProbe) -> [Finding] {
-        [namespaces(probe), proc(probe), veth(probe), tap(probe)]
+        [checkUserNamespaces(probe), checkProcMount(probe), checkVeth(probe), checkTAP(probe)]
     }
 
     /// Reads an integer from /proc/sys. Returns nil if the kernel doesn't have the setting.
@@ -17,13 +17,13 @@ enum NamespaceChecks {
         return Int(String(decoding: bytes.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self))
     }
 
-    static func namespaces(_ probe: NamespaceProbe) -> Finding {
+    static func checkUserNamespaces(_ probe: NamespaceProbe) -> Finding {
         let subject = "user namespaces"
         guard let code = probe.namespaces else {
             return .bad(
                 subject, "cannot test whether this user can create namespaces", fix: "run mesh check again")
         }
-        if code == 0, let refused = probe.maps, refused != 0 { return withoutMaps(refused) }
+        if code == 0, let refused = probe.maps, refused != 0 { return idMappingFinding(refused) }
         guard code != 0 else {
             let most = sysctl("user.max_user_namespaces").map { ", \($0) at most" } ?? ""
             return .ok(subject, "can be created\(most)")
@@ -38,7 +38,7 @@ enum NamespaceChecks {
                 subject, "disabled (user.max_\(name)_namespaces is 0)",
                 fix: "as root: sysctl -w user.max_\(name)_namespaces=65536")
         }
-        if sysctl(appArmor) == 1 { return restricted }
+        if sysctl(appArmor) == 1 { return appArmorFinding }
         let why = code == ENOSPC ? "too many exist" : errorText(code)
         return .bad(
             subject, "cannot be created: \(why)",
@@ -52,7 +52,7 @@ enum NamespaceChecks {
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
 
     /// The finding for AppArmor's restriction in Ubuntu 24.04 and later, under which a user namespace can be created but not used.
-    static var restricted: Finding {
+    static var appArmorFinding: Finding {
         .bad(
             "user namespaces", "AppArmor restricts them, as on Ubuntu 24.04 (\(appArmor) is 1)",
             fix: "as root: sysctl -w \(appArmor)=0, and add the setting to /etc/sysctl.d/60-mesh.conf to "
@@ -61,14 +61,14 @@ enum NamespaceChecks {
     }
 
     /// The finding for namespaces that can be created, but whose users can't be mapped.
-    static func withoutMaps(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> Finding {
-        if restriction == 1 { return restricted }
+    static func idMappingFinding(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> Finding {
+        if restriction == 1 { return appArmorFinding }
         return .bad(
             "user namespaces", "can be created, but user IDs can't be mapped: \(errorText(code))",
             fix: "if a security module or container forbids ID mapping, allow it for this user")
     }
 
-    static func proc(_ probe: NamespaceProbe) -> Finding {
+    static func checkProcMount(_ probe: NamespaceProbe) -> Finding {
         let subject = "process namespaces"
         switch probe.proc {
         case 0: return .ok(subject, "can mount their own /proc")
@@ -82,7 +82,7 @@ enum NamespaceChecks {
         }
     }
 
-    static func veth(_ probe: NamespaceProbe) -> Finding {
+    static func checkVeth(_ probe: NamespaceProbe) -> Finding {
         let subject = "datapath veth"
         switch probe.veth {
         case 0: return .ok(subject, "veth devices can be created")
@@ -100,7 +100,7 @@ enum NamespaceChecks {
         }
     }
 
-    static func tap(_ probe: NamespaceProbe) -> Finding {
+    static func checkTAP(_ probe: NamespaceProbe) -> Finding {
         let subject = "datapath slirp, egress"
         let path = "/dev/net/tun"
         let without = "so neither the slirp datapath nor egress works"

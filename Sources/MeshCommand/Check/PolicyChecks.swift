@@ -15,21 +15,22 @@ enum PolicyChecks {
             let instances = try Instance.all(in: paths)
             let standing = held.validPolicies
             let own =
-                [PolicyChecks.held(standing.first)] + (standing.count > 1 ? [apart(standing)] : [])
-                + key(paths)
+                [PolicyChecks.currentPolicyFinding(standing.first)]
+                + (standing.count > 1 ? [divergentPoliciesFinding(standing)] : [])
+                + checkSigningKey(paths)
             let ignored: Finding? = try RequestRuleSupport.problem(
                 with: standing.flatMap(\.document.allRules), paths, instances: instances
             ).map {
                 .bad("request rules", $0, fix: RequestRuleSupport.fix)
             }
             return try own + (ignored.map { [$0] } ?? []) + ForwarderChecks.findings(instances, paths)
-                + instances.compactMap { sidecar($0, held) }
+                + instances.compactMap { checkSidecarPolicy($0, held) }
         } catch {
             return [.bad("policy", error.what, fix: error.fix)]
         }
     }
 
-    private static func held(_ policy: SignedPolicy?) -> Finding {
+    private static func currentPolicyFinding(_ policy: SignedPolicy?) -> Finding {
         guard let policy else { return .ok("policy", "none; only each workload's own configuration applies") }
         let document = policy.document
         return .ok(
@@ -40,7 +41,7 @@ enum PolicyChecks {
 
     /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
     /// other, or someone has a key who shouldn't.
-    private static func apart(_ held: [SignedPolicy]) -> Finding {
+    private static func divergentPoliciesFinding(_ held: [SignedPolicy]) -> Finding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
             "policies",
@@ -51,7 +52,7 @@ enum PolicyChecks {
     }
 
     /// Checks the certificate of the policy signing key, if this host has that key.
-    private static func key(_ paths: MeshPaths) -> [Finding] {
+    private static func checkSigningKey(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.policyKeyFile) != nil else { return [] }
         do throws(CommandError) {
             let key = try PolicyKey.installed(paths)
@@ -69,7 +70,7 @@ enum PolicyChecks {
     }
 
     /// Returns a problem with the policy that an instance's sidecar enforces, or nil if there is none.
-    private static func sidecar(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
+    private static func checkSidecarPolicy(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]
         guard case .success = instance.status else { return nil }

@@ -4,9 +4,9 @@ import Glibc
 import HostSupport
 
 enum UserChecks {
-    static func findings() -> [Finding] { [range()] }
+    static func findings() -> [Finding] { [checkSubordinateIDs()] }
 
-    private static func range() -> Finding {
+    private static func checkSubordinateIDs() -> Finding {
         let subject = "user: root"
         let userID = geteuid()
         guard userID != 0 else { return .ok(subject, "root can map all IDs") }
@@ -21,7 +21,7 @@ enum UserChecks {
         }
         let files = ["/etc/subuid", "/etc/subgid"].filter { file in
             let bytes = (try? FileContent.read(file, atMost: 1 << 20)) ?? []
-            return count(of: name, userID, in: String(decoding: bytes, as: UTF8.self)) < 65_536
+            return longestIDRange(of: name, userID, in: String(decoding: bytes, as: UTF8.self)) < 65_536
         }
         guard files.isEmpty else {
             return .note(
@@ -33,7 +33,7 @@ enum UserChecks {
     }
 
     /// The length of the longest range that a file in the form of subuid(5) gives to a user.
-    static func count(of name: String, _ userID: UInt32, in text: String) -> Int {
+    static func longestIDRange(of name: String, _ userID: UInt32, in text: String) -> Int {
         text.split(separator: "\n").compactMap { line -> Int? in
             let parts = line.split(separator: ":")
             guard parts.count == 3, parts[0] == name || parts[0] == "\(userID)" else { return nil }

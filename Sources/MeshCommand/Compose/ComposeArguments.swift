@@ -4,7 +4,7 @@ import HostSupport
 
 struct ComposeArguments {
     /// The compose subcommand, or nil if none was given.
-    private(set) var verb: ComposeVerb?
+    private(set) var verb: ComposeSubcommand?
     /// The values of each option that was given. A flag has an empty array.
     private(set) var options: [RequestOption: [String]] = [:]
     private(set) var operands: [String] = []
@@ -17,39 +17,39 @@ struct ComposeArguments {
         // Parse leading options twice, because docker passes its own options and the word `compose` on to a plugin.
         for _ in 0..<2 {
             if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
-            try takeOptions(&rest, of: ComposeVerb.leadingOptions + ComposeVerb.clientOptions)
+            try parseOptions(&rest, of: ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
             guard rest.first == "compose" else { break }
             rest.removeFirst()
         }
         if rest.first == "help" { (wantsHelp, rest) = (true, rest.dropFirst()) }
         guard let word = rest.popFirst() else { return }
-        if let fix = ComposeVerb.refused[word] {
+        if let fix = ComposeSubcommand.refused[word] {
             throw CommandError("compose \(word) isn't supported", fix: fix)
         }
-        guard let verb = ComposeVerb(rawValue: word) else {
-            let near: String? = Spelling.nearest(to: word, among: ComposeVerb.allCases.map(\.rawValue))
+        guard let verb = ComposeSubcommand(rawValue: word) else {
+            let near: String? = Spelling.nearest(to: word, among: ComposeSubcommand.allCases.map(\.rawValue))
             throw CommandError(
                 "unknown command: compose \(word)",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh compose --help")
         }
         self.verb = verb
         // For `run` and `exec`, the arguments after the service name belong to the program, and aren't parsed as options.
-        try takeAll(rest, of: verb.options, endingAtOperand: verb == .run || verb == .exec)
+        try parseAll(rest, of: verb.options, endingAtOperand: verb == .run || verb == .exec)
     }
 
     /// Parses the arguments that follow or precede a docker client subcommand.
     init(_ words: [String], options known: [ComposeOption], endingAtOperand: Bool) throws(CommandError) {
-        try takeAll(words[...], of: known, endingAtOperand: endingAtOperand)
+        try parseAll(words[...], of: known, endingAtOperand: endingAtOperand)
     }
 
-    private mutating func takeAll(
+    private mutating func parseAll(
         _ words: ArraySlice<String>, of known: [ComposeOption], endingAtOperand: Bool
     )
         throws(CommandError)
     {
         var rest: ArraySlice<String> = words
         while !rest.isEmpty {
-            let hasEnded: Bool = try takeOptions(&rest, of: known)
+            let hasEnded: Bool = try parseOptions(&rest, of: known)
             let count: Int = hasEnded || endingAtOperand ? rest.count : 1
             operands += rest.prefix(count)
             rest = rest.dropFirst(count)
@@ -59,7 +59,7 @@ struct ComposeArguments {
     /// Parses the options that precede a top-level mesh subcommand, as in `mesh -f prod.yaml up`, and removes them from `words`.
     init(leading words: inout [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        try takeOptions(&rest, of: ComposeVerb.leadingOptions)
+        try parseOptions(&rest, of: ComposeSubcommand.leadingOptions)
         words = Array(rest)
     }
 
@@ -67,7 +67,7 @@ struct ComposeArguments {
     ///
     /// - Returns: whether `--` has ended the options.
     @discardableResult
-    private mutating func takeOptions(_ rest: inout ArraySlice<String>, of known: [ComposeOption])
+    private mutating func parseOptions(_ rest: inout ArraySlice<String>, of known: [ComposeOption])
         throws(CommandError) -> Bool
     {
         while let word = rest.first, word.hasPrefix("-"), word != "-" {
@@ -76,27 +76,29 @@ struct ComposeArguments {
             if word.hasPrefix("--") {
                 let name: Substring = word.dropFirst(2).prefix { $0 != "=" }
                 let attached: String? = word.contains("=") ? String(word.dropFirst(name.count + 3)) : nil
-                if let option = try find(String(name), as: "--\(name)", in: known) {
-                    try take(
+                if let option = try findOption(String(name), as: "--\(name)", in: known) {
+                    try recordOption(
                         option, attached ?? (option.takesValue ? rest.popFirst() : "true"), as: "--\(name)")
                 }
                 continue
             }
             var letters: Substring = word.dropFirst()
             while let letter = letters.popFirst() {
-                guard let option = try find(String(letter), as: "-\(letter)", in: known) else { continue }
+                guard let option = try findOption(String(letter), as: "-\(letter)", in: known) else {
+                    continue
+                }
                 var value: String? = option.takesValue ? nil : "true"
                 if letters.hasPrefix("=") || option.takesValue && !letters.isEmpty {
                     (value, letters) = (String(letters.dropFirst(letters.hasPrefix("=") ? 1 : 0)), "")
                 }
-                try take(option, value ?? rest.popFirst(), as: "-\(letter)")
+                try recordOption(option, value ?? rest.popFirst(), as: "-\(letter)")
             }
         }
         return false
     }
 
     /// Looks up an option by name. Returns nil for `--help`, and throws for an unknown or unsupported option.
-    private mutating func find(_ name: String, as typed: String, in known: [ComposeOption])
+    private mutating func findOption(_ name: String, as typed: String, in known: [ComposeOption])
         throws(CommandError) -> ComposeOption?
     {
         let isLetter: Bool = !typed.hasPrefix("--")
@@ -105,7 +107,7 @@ struct ComposeArguments {
             wantsHelp = ["-h", "--help"].contains(typed)
             guard !wantsHelp else { return nil }
             let isLeading: Bool =
-                verb != nil && ComposeVerb.leadingOptions.contains { $0.names.contains(name) }
+                verb != nil && ComposeSubcommand.leadingOptions.contains { $0.names.contains(name) }
             throw CommandError(
                 "unknown flag: \(typed)",
                 fix: isLeading
@@ -113,11 +115,11 @@ struct ComposeArguments {
                     : "see mesh compose \(verb.map { $0.rawValue + " " } ?? "")--help",
                 exitCode: 64)
         }
-        if let refusal = option.refusal(as: typed) { throw refusal }
+        if let refusal = option.unsupportedOptionError(as: typed) { throw refusal }
         return option
     }
 
-    private mutating func take(_ option: ComposeOption, _ given: String?, as typed: String)
+    private mutating func recordOption(_ option: ComposeOption, _ given: String?, as typed: String)
         throws(CommandError)
     {
         guard let value = given else {
@@ -141,20 +143,21 @@ struct ComposeArguments {
 }
 
 extension ComposeOption {
-    func refusal(as typed: String) -> CommandError? {
+    func unsupportedOptionError(as typed: String) -> CommandError? {
         guard case .refused(let fix) = effect else { return nil }
         return CommandError("\(typed) isn't supported, and nothing was changed", fix: fix, exitCode: 64)
     }
 }
 
-extension ComposeVerb {
+extension ComposeSubcommand {
     /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support. Called after a
     /// top-level mesh subcommand has rejected an option.
-    func refusal(among words: [String]) -> CommandError? {
+    func unsupportedOptionError(among words: [String]) -> CommandError? {
         let known: [ComposeOption] = options
         return words.lazy.filter { $0.hasPrefix("-") && $0 != "-p" }.compactMap { word in
             let typed: String = String(word.prefix { $0 != "=" })
-            return known.first { $0.names.contains(String(typed.drop { $0 == "-" })) }?.refusal(as: typed)
+            return known.first { $0.names.contains(String(typed.drop { $0 == "-" })) }?
+                .unsupportedOptionError(as: typed)
         }.first
     }
 }

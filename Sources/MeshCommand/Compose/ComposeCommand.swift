@@ -39,11 +39,11 @@ struct ComposeCommand: ParsableCommand {
                 "Version": .text("v" + followedVersion),
                 "ShortDescription": .text("Docker Compose, by mesh"),
             ])
-            return try CommandOutput(text: "\(answer)\n").say()
+            return try CommandOutput(text: "\(answer)\n").emit()
         }
         let arguments = try ComposeArguments(words)
         guard let verb = arguments.verb, !arguments.wantsHelp else {
-            return try CommandOutput(text: ComposeHelp.text(of: arguments.verb)).say()
+            return try CommandOutput(text: ComposeHelp.text(of: arguments.verb)).emit()
         }
         var translation = try ComposeTranslation(verb, arguments)
         try translation.chooseMachine(arguments, isLinked: isLinked)
@@ -52,11 +52,11 @@ struct ComposeCommand: ParsableCommand {
 }
 
 struct ComposeTranslation {
-    private let verb: ComposeVerb
+    private let verb: ComposeSubcommand
     private let operands: [String]
     private(set) var request: ProjectRequest
 
-    init(_ verb: ComposeVerb, _ arguments: ComposeArguments) throws {
+    init(_ verb: ComposeSubcommand, _ arguments: ComposeArguments) throws {
         (self.verb, operands) = (verb, arguments.operands)
         guard ComposeTranslation.operandCounts(of: verb).contains(operands.count) else {
             throw CommandError(
@@ -65,7 +65,7 @@ struct ComposeTranslation {
         }
         var request = ProjectRequest(
             verb: ComposeTranslation.requestVerb(of: verb), options: arguments.options)
-        request.selection = try request.takeSelection()
+        request.selection = try request.extractSelection()
         try request.selection.projectName.map(ComposeTranslation.check(projectName:))
         request.services = operands
         request.set([.compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps)])
@@ -73,11 +73,11 @@ struct ComposeTranslation {
         case .scale:
             request.set([.scale: operands])
             request.set([.detach: true])
-            request.services = operands.compactMap { ProjectRequest.count(in: $0)?.service }
+            request.services = operands.compactMap { ProjectRequest.parseScale(in: $0)?.service }
         case .run, .exec, .port:
             request.services = [operands[0]]
             request.command = Array(operands.dropFirst())
-        case .cp: request.services = operands.compactMap { CopyEnd($0).workload }
+        case .cp: request.services = operands.compactMap { CopyLocation($0).workload }
         default: break
         }
         try request.validate()
@@ -89,16 +89,16 @@ struct ComposeTranslation {
     mutating func chooseMachine(_ arguments: ComposeArguments, isLinked: Bool) throws {
         guard ![.version, .config].contains(verb) else {
             // `version` and `config` don't need the target machine, so don't query it for its projects.
-            if try SSHHost.named() != nil { KnownProjects.ofOtherMachine = { [] } }
+            if try SSHHost.fromEnvironment() != nil { KnownProjects.ofOtherMachine = { [] } }
             return
         }
         let target = try DockerTarget(arguments.variables)
-        try target.follow()
-        try HostInquiry.useForProjects()
+        try target.selectMeshHost()
+        try HostInquiry.useRemoteProjects()
         request.selection.refusesEjected = isLinked
         guard [.up, .create, .scale, .pull, .build, .run].contains(verb) else { return }
-        try target.settings.refuseImageSettings(
-            architecture: try SSHHost.named() == nil ? ImageArchitecture.own : nil)
+        try target.settings.validateImageSettings(
+            architecture: try SSHHost.fromEnvironment() == nil ? ImageArchitecture.own : nil)
         request.set([.proxy: target.settings.proxyVariables(for: target.endpoint)])
     }
 
@@ -112,7 +112,7 @@ struct ComposeTranslation {
             fix: "use lowercase letters, digits, - and _, and start with a letter or digit")
     }
 
-    private static func operandCounts(of verb: ComposeVerb) -> ClosedRange<Int> {
+    private static func operandCounts(of verb: ComposeSubcommand) -> ClosedRange<Int> {
         switch verb {
         case .ls, .version: 0...0
         case .cp, .port: 2...2
@@ -124,27 +124,27 @@ struct ComposeTranslation {
 
     /// Maps a compose subcommand to a request type. Subcommands without a type of their own map to `ps`, because they need only
     /// the names of the project's services.
-    private static func requestVerb(of verb: ComposeVerb) -> ProjectRequest.Verb {
+    private static func requestVerb(of verb: ComposeSubcommand) -> ProjectRequest.Verb {
         [.up, .create, .scale].contains(verb) ? .apply : ProjectRequest.Verb(rawValue: verb.rawValue) ?? .ps
     }
 
     func run() throws {
         if request.has(.diff), [.run, .exec, .cp].contains(verb) {
-            _ = try ServiceRequest(request).outline.selected(request.services)
+            _ = try ServiceRequest(request).outline.selectedServices(request.services)
             return Notices.send(
                 Table.sanitized("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
         }
         switch verb {
         case .up, .create, .scale, .pull, .build, .run: try request.perform()
-        case .version: try version().say()
-        case .config: try ComposeConfig(request).answer().say()
-        case .exec: try MeshProcess.runPlain(try execWords())
+        case .version: try version().emit()
+        case .config: try ComposeConfig(request).answer().emit()
+        case .exec: try MeshProcess.runSubcommand(try execArguments())
         case .logs: try logs()
         case .cp: try copy()
         case .rm where !request.has(.force) && !request.has(.diff):
             let selection = try ServiceRequest(request)
-            if try ComposeTranslation.confirmsRemoval(selection) { try selection.answer().say() }
-        default: try ServiceRequest(request).answer().say()
+            if try ComposeTranslation.promptForRemoval(selection) { try selection.answer().emit() }
+        default: try ServiceRequest(request).answer().emit()
         }
     }
 
@@ -158,8 +158,8 @@ struct ComposeTranslation {
     }
 
     /// Asks the user to confirm the removal. As with docker compose, no answer means no.
-    private static func confirmsRemoval(_ selection: ServiceRequest) throws -> Bool {
-        let names: [String] = try selection.outline.selected(selection.request.services).map(\.name)
+    private static func promptForRemoval(_ selection: ServiceRequest) throws -> Bool {
+        let names: [String] = try selection.outline.selectedServices(selection.request.services).map(\.name)
         let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
         Notices.send(
             Table.sanitized(
@@ -177,11 +177,11 @@ struct ComposeTranslation {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }
 
-    private func execWords() throws -> [String] {
+    private func execArguments() throws -> [String] {
         // Accept any service name, because docker compose also allows `exec` in a service that is no longer in the file.
         var outline: ProjectOutline = try ServiceRequest(request).outline
         outline.chooseByName()
-        let service: ProjectOutline.Service = try outline.selected(request.services)[0]
+        let service: ProjectOutline.Service = try outline.selectedServices(request.services)[0]
         let hasInput: Bool = !request.has(.noInput) && !request.has(.detach)
         let hasTerminal: Bool =
             hasInput && !request.has(.noTerminal) && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
@@ -198,7 +198,7 @@ struct ComposeTranslation {
 
     private func logs() throws {
         let outline: ProjectOutline = try ServiceRequest(request).outline
-        let services: [ProjectOutline.Service] = try outline.selected(request.services)
+        let services: [ProjectOutline.Service] = try outline.selectedServices(request.services)
         let names: [String] =
             outline.isChosenByName && request.services.isEmpty
             ? [outline.namespace + "/*"] : Set(services.map(instance)).sorted()
@@ -207,14 +207,14 @@ struct ComposeTranslation {
             services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
         let form: [String] =
             Logs.composeOptions(for: services) + [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
-        try MeshProcess.runPlain(["logs"] + form + request.logWords + program + names)
+        try MeshProcess.runSubcommand(["logs"] + form + request.logArguments + program + names)
     }
 
     private func copy() throws {
         var copy = try FileCopy(from: operands[0], to: operands[1])
         let selection = try ServiceRequest(request)
-        let service: ProjectOutline.Service = try selection.outline.selected(request.services)[0]
-        copy.followDocker(request, program: service.program)
+        let service: ProjectOutline.Service = try selection.outline.selectedServices(request.services)[0]
+        copy.applyDockerOptions(request, program: service.program)
         let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
         try copy.run(at: isForAll ? try selection.instances(of: service) : [instance(of: service)])
     }
@@ -229,14 +229,14 @@ extension ProjectRequest {
         }
     }
 
-    var logWords: [String] {
+    var logArguments: [String] {
         words(for: .follow, .timestamps, .tail) + words(for: .since, .until).map(LogTime.fromLocalZone)
     }
 }
 
 extension FileCopy {
     /// Applies the options and defaults of docker's `cp`.
-    mutating func followDocker(_ request: ProjectRequest, program: String?) {
+    mutating func applyDockerOptions(_ request: ProjectRequest, program: String?) {
         (followsLink, keepsOwners, hasBareNames) = (request.has(.followLink), !request.has(.archive), true)
         execOptions = program.map { ["--program", $0] } ?? []
     }

@@ -16,7 +16,7 @@ struct ComposeConfig {
     }
 
     func answer() throws -> CommandOutput {
-        _ = try ProjectOutline(compose).selected(request.services)
+        _ = try ProjectOutline(compose).selectedServices(request.services)
         let model: ComposeModel
         do throws(FileNote) { model = try compose.plan.model(of: request.services) } catch {
             throw CommandError(
@@ -29,7 +29,7 @@ struct ComposeConfig {
             return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)
         }
         // Treat a key that mesh can't run as an error, because scripts use `config` to validate a file.
-        try compose.refuse(isForOtherHost: true)
+        try compose.validate(isForOtherHost: true)
         let format: String = request.value(.format) ?? "yaml"
         guard ["yaml", "json"].contains(format) else {
             throw CommandError("unknown --format \(format)", fix: "use yaml or json")

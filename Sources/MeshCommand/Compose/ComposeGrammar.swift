@@ -75,7 +75,7 @@ extension [ComposeOption] {
     }
 }
 
-enum ComposeVerb: String, CaseIterable {
+enum ComposeSubcommand: String, CaseIterable {
     case up, create, down, start, stop, restart, rm, kill, scale, wait, run, exec, cp, ps, logs, config, pull,
         build
     case port, ls, images, volumes, top, version
@@ -88,10 +88,10 @@ enum ComposeVerb: String, CaseIterable {
         "events": "use mesh history, or mesh compose wait", "stats": "use mesh top",
         "pause": "use mesh compose stop", "unpause": "use mesh compose start",
         "push": "push with buildah or docker; the hosts of a domain get built images from each other",
-        "publish": ComposeVerb.useDocker, "commit": "build an image from a Dockerfile",
+        "publish": ComposeSubcommand.useDocker, "commit": "build an image from a Dockerfile",
         "export": "use mesh compose cp SERVICE:/DIR -",
         "watch": "run mesh compose up -d --build after a change",
-        "bridge": ComposeVerb.useDocker, "alpha": ComposeVerb.useDocker,
+        "bridge": ComposeSubcommand.useDocker, "alpha": ComposeSubcommand.useDocker,
     ]
 
     /// The docker client's options. They precede `compose`, or the subcommand if mesh is invoked as `docker-compose`.
@@ -117,7 +117,7 @@ enum ComposeVerb: String, CaseIterable {
         ] as [[ComposeOption]]).flatMap { $0 }
     }
 
-    var options: [ComposeOption] { (rows + [.flag(.diff, "dry-run")]).flatMap { $0 } }
+    var options: [ComposeOption] { (optionGroups + [.flag(.diff, "dry-run")]).flatMap { $0 } }
 
     /// The syntax of the subcommand's operands and a one-line summary, for the help text.
     var usage: (operands: String, summary: String) {
@@ -151,10 +151,10 @@ enum ComposeVerb: String, CaseIterable {
         }
     }
 
-    private var rows: [[ComposeOption]] {
+    private var optionGroups: [[ComposeOption]] {
         switch self {
-        case .up: ComposeVerb.creationOptions + ComposeVerb.startOptions
-        case .create: ComposeVerb.creationOptions
+        case .up: ComposeSubcommand.creationOptions + ComposeSubcommand.startOptions
+        case .create: ComposeSubcommand.creationOptions
         case .down:
             [.flag(.volumes, "v volumes volume"), .value(.timeout, "t"), .flag(.removeOrphans), .value(.rmi)]
         case .start: [.flag(.wait), .value(.waitTimeout)]
@@ -172,9 +172,9 @@ enum ComposeVerb: String, CaseIterable {
             ]
         case .scale: [.flag(.noDeps)]
         case .wait: [.flag(.downProject)]
-        case .run: ComposeVerb.programOptions + ComposeVerb.runOptions
+        case .run: ComposeSubcommand.programOptions + ComposeSubcommand.runOptions
         case .exec:
-            ComposeVerb.programOptions + [
+            ComposeSubcommand.programOptions + [
                 .flag(.detach, "d", help: "Run the command in the background."), .value(.index),
                 .refused("privileged", fix: "add the capability with cap_add in the file"),
             ]
@@ -196,13 +196,13 @@ enum ComposeVerb: String, CaseIterable {
                 .value(.until), .value(.index),
                 .flag(.noLogPrefix), .ignored("no-color"),
             ]
-        case .config: ComposeVerb.configOptions
+        case .config: ComposeSubcommand.configOptions
         case .pull:
             [
                 .value(.policy), .flag(.includeDeps), .flag(.ignoreBuildable), .flag(.ignorePullFailures),
                 .ignored("q quiet", "parallel", "no-parallel"),
             ]
-        case .build: ComposeVerb.buildOptions
+        case .build: ComposeSubcommand.buildOptions
         case .port: [.value(.index), .value(.protocol)]
         case .ls: [.flag(.all, "a"), .flag(.quiet, "q"), .value(.filter), .value(.format)]
         case .images, .volumes: [.flag(.quiet, "q"), .value(.format)]

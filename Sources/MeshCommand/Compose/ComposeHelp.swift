@@ -4,13 +4,16 @@ import ArgumentParser
 
 enum ComposeHelp {
     /// Returns the help text for a subcommand, or the overview if `verb` is nil.
-    static func text(of verb: ComposeVerb?) -> String {
+    static func text(of verb: ComposeSubcommand?) -> String {
         guard let verb else {
-            let verbs: [String] = ComposeVerb.allCases.map { CommandList.row($0.rawValue, $0.usage.summary) }
+            let verbs: [String] = ComposeSubcommand.allCases.map {
+                CommandList.row($0.rawValue, $0.usage.summary)
+            }
             return "Usage: mesh compose [OPTIONS] COMMAND\n\n\(ComposeCommand.configuration.abstract)\n"
-                + sections(ComposeVerb.leadingOptions + ComposeVerb.clientOptions) + "\nCommands:\n"
+                + sections(ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
+                + "\nCommands:\n"
                 + verbs.joined()
-                + list("Not supported", ComposeVerb.refused.keys.sorted())
+                + list("Not supported", ComposeSubcommand.refused.keys.sorted())
         }
         return
             "Usage: mesh compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)\n\n\(verb.usage.summary)\n"

@@ -58,21 +58,21 @@ struct RunningProject {
         try runner.flatMap { try DomainHosts($0) }?.waitUntilSynced()
         specs = StoredOrders.specs(in: directories.paths)
         outline = given
-        outline.addExisting(specs)
+        outline.addDeployedServices(specs)
     }
 
     /// Returns a view of another project, reusing this host's connection and specs.
-    func other(_ identity: ProjectIdentity) -> RunningProject {
+    func withProject(_ identity: ProjectIdentity) -> RunningProject {
         var project: RunningProject = self
         project.outline = ProjectOutline(identity)
-        project.outline.addExisting(specs)
+        project.outline.addDeployedServices(specs)
         return project
     }
 
     var orphans: [ProjectOutline.Service] { outline.services.filter(\.isOrphan) }
 
     /// Returns the project's one-off runs on the hosts that respond.
-    func runs() throws -> [OneOffRun] {
+    func oneOffRuns() throws -> [OneOffRun] {
         let runs = try OneOffRuns(
             in: outline.namespace, try runner.flatMap { try DomainHosts($0) }, directories.paths)
         for host in runs.silentHosts.sorted() {
@@ -81,14 +81,14 @@ struct RunningProject {
         return runs.all
     }
 
-    func rows() throws -> [WorkloadName: [PsRow]] {
+    func statusRows() throws -> [WorkloadName: [PsRow]] {
         Dictionary(grouping: try runner.map(PsReport.rows) ?? [], by: \.kept.workload)
     }
 
     func containers(of services: [ProjectOutline.Service], among given: [WorkloadName: [PsRow]]? = nil) throws
         -> [ServiceContainer]
     {
-        let rows: [WorkloadName: [PsRow]] = try given ?? rows()
+        let rows: [WorkloadName: [PsRow]] = try given ?? statusRows()
         return services.flatMap { service -> [ServiceContainer] in
             let key: String = PlacementOrder.key(of: service.workload)
             guard
@@ -100,7 +100,7 @@ struct RunningProject {
             let found: [PsRow] =
                 order.isUnstarted
                 ? [] : (rows[service.workload] ?? []).filter { !$0.isStoppedWithoutInstance }
-            return RunningProject.slots(of: spec, found).map { number, row in
+            return RunningProject.replicaRows(of: spec, found).map { number, row in
                 ServiceContainer(
                     service: service, spec: spec, number: number, state: RunningProject.state(of: row),
                     instance: row?.kept)
@@ -109,7 +109,8 @@ struct RunningProject {
     }
 
     /// Returns the status row of each replica. A replica that has moved may have a row on several hosts; the running one is preferred.
-    private static func slots(of spec: WorkloadSpec, _ rows: [PsRow]) -> [(number: UInt32, row: PsRow?)] {
+    private static func replicaRows(of spec: WorkloadSpec, _ rows: [PsRow]) -> [(number: UInt32, row: PsRow?)]
+    {
         guard case .number(let count) = spec.placement.count, spec.placement.range == nil else {
             return rows.enumerated().map { (UInt32($0.offset), $0.element) }
         }
@@ -133,10 +134,12 @@ struct RunningProject {
     }
 
     /// Sends a query to the hosts that run these workloads. Throws if one of them doesn't respond.
-    func ask(_ query: HostQuery, about names: [WorkloadName]) throws -> [JSON] {
+    func queryHosts(_ query: HostQuery, about names: [WorkloadName]) throws -> [JSON] {
         let hosts: Set<String?> = Set(
-            try rows().filter { names.contains($0.key) }.values.joined().filter { $0.kept.state == .running }
-                .map(\.host))
+            try statusRows().filter { names.contains($0.key) }.values.joined().filter {
+                $0.kept.state == .running
+            }
+            .map(\.host))
         return try hosts.sorted { $0 ?? "" < $1 ?? "" }.flatMap { host -> [JSON] in
             var view = try DomainView(HostSelection(local: host == nil, host: host), directories.paths)
             let reports: [(host: String?, report: JSON)] = try view.gatherReports(query)

@@ -28,7 +28,7 @@ struct ServiceControl {
     }
 
     func answer() throws -> CommandOutput {
-        let chosen: [ProjectOutline.Service] = try outline.selected(request.services)
+        let chosen: [ProjectOutline.Service] = try outline.selectedServices(request.services)
         let orphans: [ProjectOutline.Service] = request.has(.removeOrphans) ? project.orphans : []
         switch request.verb {
         case .stop: return try change(.stop, chosen, lifecycle)
@@ -39,10 +39,10 @@ struct ServiceControl {
                 throw CommandError("no such service: \(missing.name)", fix: "run ps -a to list the services")
             }
             return try change(
-                .restart, request.has(.noDeps) ? chosen : outline.withFollowers(chosen), lifecycle)
+                .restart, request.has(.noDeps) ? chosen : outline.withRestartDependents(chosen), lifecycle)
         case .start where outline.isChosenByName && request.services.isEmpty:
             return try start(chosen.filter { project.specs[$0.workload] != nil })
-        case .start: return try start(outline.withNeeds(chosen))
+        case .start: return try start(outline.withDependencies(chosen))
         case .kill: return try kill(chosen + orphans)
         case .rm: return try remove(chosen)
         default: return try down(chosen + orphans)
@@ -51,9 +51,9 @@ struct ServiceControl {
 
     private func run(_ intent: Intent) throws -> CommandOutput {
         var executor: PlanExecutor = request.executor()
-        guard !request.has(.diff) else { return CommandOutput(text: try executor.preview(intent).changes) }
+        guard !request.has(.diff) else { return CommandOutput(text: try executor.preview(intent).dryRunText) }
         try executor.run(intent)
-        return executor.answer(json: request.isJSON)
+        return executor.output(json: request.isJSON)
     }
 
     private func change(
@@ -98,7 +98,7 @@ struct ServiceControl {
         }
         let names: [WorkloadName] = living.workloads
         if !request.has(.diff) {
-            _ = try project.ask(InstanceProcesses.query(about: names, signal: signal), about: names)
+            _ = try project.queryHosts(InstanceProcesses.query(about: names, signal: signal), about: names)
         }
         return CommandOutput(
             text: names.map { "\(request.has(.diff) ? "dry run: " : "")\($0): sent signal \(signal)\n" }
@@ -129,7 +129,7 @@ struct ServiceControl {
                     + "was changed",
                 fix: "specify the file with -f, or use mesh volume remove")
         }
-        if outline.isChosenByName, request.has(.volumes) { try refuseUnknownVolumes(of: services) }
+        if outline.isChosenByName, request.has(.volumes) { try requireKnownVolumes(of: services) }
         var data = ServiceData()
         data.anonymousVolumes = services.flatMap(\.anonymousVolumes)
         if request.has(.volumes) {
@@ -145,7 +145,7 @@ struct ServiceControl {
 
     /// Throws if a service that isn't in the file has volumes, because mesh can't tell whether they are external. For a project
     /// selected by name, docker compose would remove them too.
-    private func refuseUnknownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
+    private func requireKnownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {
             guard let spec = project.specs[service.workload] else { continue }

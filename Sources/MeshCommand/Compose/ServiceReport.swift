@@ -27,15 +27,15 @@ struct ServiceReport {
         let services: [ProjectOutline.Service] =
             request.services.isEmpty
             ? outline.services.filter { !$0.isOrphan && $0.isActive || !request.has(.noOrphans) }
-            : try outline.selected(request.services)
+            : try outline.selectedServices(request.services)
         let text: String =
             switch request.verb {
-            case .ls: try projects()
-            case .volumes: try volumes(of: services)
-            case .port: try port(of: containers(of: services))
-            case .images: try images(of: containers(of: services))
-            case .top: try processes(of: containers(of: services))
-            default: try list(containers(of: services))
+            case .ls: try lsOutput()
+            case .volumes: try volumesOutput(of: services)
+            case .port: try portOutput(of: containers(of: services))
+            case .images: try imagesOutput(of: containers(of: services))
+            case .top: try topOutput(of: containers(of: services))
+            default: try psOutput(containers(of: services))
             }
         return CommandOutput(text: text)
     }
@@ -51,7 +51,7 @@ struct ServiceReport {
     private func lines(_ texts: [String]) -> String { texts.map { $0 + "\n" }.joined() }
 
     /// The value of `--filter KEY=VALUE`.
-    private func filter(_ key: String) throws(CommandError) -> String? {
+    private func filterValue(_ key: String) throws(CommandError) -> String? {
         guard let text = request.value(.filter) else { return nil }
         guard text.hasPrefix(key + "=") else {
             throw CommandError("--filter \(text) isn't supported", fix: "use \(key)=VALUE")
@@ -61,16 +61,18 @@ struct ServiceReport {
 
     // MARK: ps
 
-    private func list(_ all: [ServiceContainer]) throws -> String {
+    private func psOutput(_ all: [ServiceContainer]) throws -> String {
         let format = try RecordFormat(request.value(.format), fields: ContainerRecord.fields)
-        let states: [String] = request.values(.status) + [try filter("status")].compactMap { $0 }
+        let states: [String] = request.values(.status) + [try filterValue("status")].compactMap { $0 }
         let shown: [ServiceContainer] = all.filter {
             states.isEmpty ? request.has(.all) || $0.isAlive : states.contains($0.state.rawValue)
         }
         var records: [JSON] = shown.map {
             ContainerRecord(container: $0, outline: outline, isTruncated: isTruncated).json
         }
-        if request.has(.all), states.isEmpty || states.contains("running") { records += try runRecords() }
+        if request.has(.all), states.isEmpty || states.contains("running") {
+            records += try oneOffRunRecords()
+        }
         if request.has(.quiet) { return lines(records.compactMap { $0["ID"].text }) }
         // Always end with a newline, because docker compose prints an empty line if there are no services.
         if request.has(.services) {
@@ -89,17 +91,17 @@ struct ServiceReport {
 
     private var isTruncated: Bool { !request.has(.noTrunc) && !request.has(.quiet) }
 
-    private func runRecords() throws -> [JSON] {
+    private func oneOffRunRecords() throws -> [JSON] {
         let chosen: [WorkloadName] =
-            try request.services.isEmpty ? [] : outline.selected(request.services).workloads
-        return try project.runs().filter { chosen.isEmpty || chosen.contains($0.workload) }.map {
+            try request.services.isEmpty ? [] : outline.selectedServices(request.services).workloads
+        return try project.oneOffRuns().filter { chosen.isEmpty || chosen.contains($0.workload) }.map {
             ContainerRecord.json(of: $0, in: outline, isTruncated: isTruncated)
         }
     }
 
     // MARK: port, images, volumes, top and ls
 
-    private func port(of all: [ServiceContainer]) throws -> String {
+    private func portOutput(of all: [ServiceContainer]) throws -> String {
         let index: UInt32 = request.value(.index).flatMap { UInt32($0) } ?? 0
         guard
             let container = all.first(where: {
@@ -122,7 +124,7 @@ struct ServiceReport {
         return found.hostAddress + "\n"
     }
 
-    private func images(of all: [ServiceContainer]) throws -> String {
+    private func imagesOutput(of all: [ServiceContainer]) throws -> String {
         let format = try RecordFormat(
             request.value(.format), fields: ["ID", "ContainerName", "Repository", "Tag", "Size"])
         let store = ImageStore(paths: request.paths)
@@ -154,7 +156,7 @@ struct ServiceReport {
             ], isArray: true)
     }
 
-    private func volumes(of services: [ProjectOutline.Service]) throws -> String {
+    private func volumesOutput(of services: [ProjectOutline.Service]) throws -> String {
         let format = try RecordFormat(request.value(.format), fields: ["Driver", "Name", "Scope"])
         let others: [String] =
             try project.runner.flatMap { try DomainHosts($0) }?.allHosts().flatMap(\.hostStatus.volumes) ?? []
@@ -171,9 +173,9 @@ struct ServiceReport {
         return format.text(of: records, columns: ["DRIVER": "Driver", "VOLUME NAME": "Name"])
     }
 
-    private func processes(of all: [ServiceContainer]) throws -> String {
+    private func topOutput(of all: [ServiceContainer]) throws -> String {
         let names: [WorkloadName] = all.filter(\.isAlive).map(\.service).workloads
-        let found: [JSON] = try project.ask(InstanceProcesses.query(about: names), about: names)
+        let found: [JSON] = try project.queryHosts(InstanceProcesses.query(about: names), about: names)
         let records: [JSON] = found.map { process in
             let owner: ServiceContainer? = all.first {
                 $0.spec.workload.description == process["workload"].text
@@ -189,15 +191,17 @@ struct ServiceReport {
             ])
     }
 
-    private func projects() throws -> String {
+    private func lsOutput() throws -> String {
         let format = try RecordFormat(request.value(.format), fields: ["Name", "Status", "ConfigFiles"])
-        let (pattern, rows): (String?, [WorkloadName: [PsRow]]) = (try filter("name"), try project.rows())
+        let (pattern, rows): (String?, [WorkloadName: [PsRow]]) = (
+            try filterValue("name"), try project.statusRows()
+        )
         let identities: [ProjectIdentity] = try KnownProjects(request.paths).all().map(\.identity).sorted {
             $0.name < $1.name
         }
         var records: [JSON] = []
         for identity in identities where pattern.map({ identity.name.contains($0) }) ?? true {
-            let other: RunningProject = project.other(identity)
+            let other: RunningProject = project.withProject(identity)
             let shown: [ServiceContainer] = try other.containers(of: other.outline.services, among: rows)
                 .filter { request.has(.all) || $0.isAlive }
             guard let source = shown.first?.spec.source else { continue }

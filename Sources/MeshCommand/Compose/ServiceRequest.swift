@@ -31,8 +31,8 @@ struct ServiceRequest {
         request = try given.withLocalValues()
         let name: String? =
             request.selection.projectName
-            ?? ComposeEnvironment.ofCommand(request.selection)["COMPOSE_PROJECT_NAME"]
-        let hasFile: Bool = (try? ComposeDirectory.named([], request.selection)) != nil
+            ?? ComposeEnvironment.commandVariables(request.selection)["COMPOSE_PROJECT_NAME"]
+        let hasFile: Bool = (try? ComposeDirectory.filesToApply([], request.selection)) != nil
         if request.verb == .ls {
             outline = ProjectOutline(ProjectIdentity(writtenName: ""))
         } else if let typed = request.selection.projectName, !typed.isEmpty, request.selection.file.isEmpty {
@@ -41,13 +41,15 @@ struct ServiceRequest {
             outline = try ServiceRequest.project(called: name, request)
         } else {
             let compose: AppliedCompose = try request.readCompose()
-            if request.has(.volumes), try SSHHost.named() == nil {
-                try compose.refuseOutsiders(in: request.paths)
+            if request.has(.volumes), try SSHHost.fromEnvironment() == nil {
+                try compose.checkProjectNameCollision(in: request.paths)
             }
             outline = ProjectOutline(compose)
             checkout = FilePath.directory(of: compose.source)
         }
-        if try SSHHost.named() == nil { try LocalEngine(request).refuseUnmoved(outline) }
+        if try SSHHost.fromEnvironment() == nil {
+            try DockerConflictCheck(request).rejectProjectInDocker(outline)
+        }
     }
 
     private static func project(called name: String, _ request: ProjectRequest) throws -> ProjectOutline {
@@ -73,32 +75,34 @@ struct ServiceRequest {
 
     /// Runs the request on this host, or on the one that `MESH_HOST` names.
     func answer() throws -> CommandOutput {
-        guard let host = try SSHHost.named() else { return try answerHere() }
+        guard let host = try SSHHost.fromEnvironment() else { return try runLocally() }
         if [.restart, .start].contains(request.verb), !request.has(.diff), outline.source != nil {
             try RemoteProject.sendEdits(for: request, to: host)
         }
         let frame: [UInt8] = LengthPrefix.frame(
             CBOR.array([.bytes(request.encoded()), outline.item]).encoded())
-        let found: (exitCode: Int32, output: [UInt8])? = try host.exchange(
+        let found: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(
             ServiceRequest.subcommand, endsWithConnection: true
         ) {
             _ = FileBytes.write(frame, to: $0)
         }
-        guard let (exitCode, output) = found else { throw host.earlierRelease }
+        guard let (exitCode, output) = found else { throw host.earlierReleaseError }
         return CommandOutput(text: String(decoding: output, as: UTF8.self), exitCode: exitCode)
     }
 
-    static func receive(_ frame: [UInt8]) throws -> ServiceRequest {
+    static func decode(_ frame: [UInt8]) throws -> ServiceRequest {
         let fields = try CBORFields(array: CBOR(canonical: frame), of: "request", atLeast: 2)
         return try ServiceRequest(ProjectRequest(canonical: fields.bytes(0)), ProjectOutline(fields.item(1)))
     }
 
-    func answerHere() throws -> CommandOutput {
+    func runLocally() throws -> CommandOutput {
         let project = try RunningProject(outline, request.directories)
         switch request.verb {
         case .ps, .top, .images, .port, .volumes, .ls: return try ServiceReport(request, project).answer()
         case .wait: return try ServiceWait(request, project).answer()
-        default: return request.inDialect(try ServiceControl(request, project, checkout: checkout).answer())
+        default:
+            return request.adaptedForCompose(
+                try ServiceControl(request, project, checkout: checkout).answer())
         }
     }
 

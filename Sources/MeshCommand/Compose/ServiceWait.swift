@@ -17,7 +17,7 @@ struct ServiceWait {
     }
 
     func answer() throws -> CommandOutput {
-        let services: [ProjectOutline.Service] = try project.outline.selected(request.services)
+        let services: [ProjectOutline.Service] = try project.outline.selectedServices(request.services)
         return request.abortsOnExit ? try abortAtFirstExit(of: services) : try waitForAll(of: services)
     }
 
@@ -29,7 +29,7 @@ struct ServiceWait {
                 fix: "ps -a shows exit codes")
         }
         var codes: [Slot: Int32] = [:]
-        try watch(running) { container, code in
+        try watchExits(running) { container, code in
             codes[container.slot] = code
             return codes.count == Set(running.map(\.slot)).count
         }
@@ -37,7 +37,7 @@ struct ServiceWait {
             text: running.map { "container \"\($0.id)\" exited with status code \(codes[$0.slot] ?? 0)\n" }
                 .joined(),
             exitCode: running.compactMap { codes[$0.slot] }.last { $0 != 0 } ?? 0)
-        if request.has(.downProject) { answer.warning = try control(.down, [], .removeOrphans) }
+        if request.has(.downProject) { answer.warning = try runLifecycleCommand(.down, [], .removeOrphans) }
         return answer
     }
 
@@ -47,7 +47,7 @@ struct ServiceWait {
         // Collect the jobs whose completion other services wait for, because their successful exit is expected.
         let jobs = Set(watched.flatMap(\.spec.needs).filter { $0.condition == .completed }.map(\.workload))
         var (cause, remaining): ((name: String, code: Int32)?, Int) = (nil, watched.count)
-        try watch(watched) { container, code in
+        try watchExits(watched) { container, code in
             let isExpected: Bool =
                 request.has(.abortOnFailure)
                 || jobs.contains(container.spec.workload) && container.service.name != decisive
@@ -58,9 +58,9 @@ struct ServiceWait {
             return cause != nil || remaining == 0
         }
         if let cause { Notices.send(Table.sanitized("\(cause.name) exited with code \(cause.code)") + "\n") }
-        Notices.send(try control(.stop, request.services))
+        Notices.send(try runLifecycleCommand(.stop, request.services))
         guard let decisive,
-            let container = try project.containers(of: project.outline.selected([decisive])).first
+            let container = try project.containers(of: project.outline.selectedServices([decisive])).first
         else {
             return CommandOutput(text: "", exitCode: cause?.code ?? 0)
         }
@@ -68,7 +68,9 @@ struct ServiceWait {
     }
 
     /// Reports the first exit of each container, until `isEnough` returns true.
-    private func watch(_ containers: [ServiceContainer], isEnough: (ServiceContainer, Int32) -> Bool) throws {
+    private func watchExits(_ containers: [ServiceContainer], isEnough: (ServiceContainer, Int32) -> Bool)
+        throws
+    {
         var open: [ServiceContainer] = containers
         try project.runner?.wait(deadline: nil, recheck: RunnerClient.clockRecheck) {
             let current: [ServiceContainer] = try project.containers(of: open.map(\.service))
@@ -97,7 +99,9 @@ struct ServiceWait {
     }
 
     /// Runs a lifecycle command such as `stop` on the services, and returns its output for printing to standard error.
-    private func control(_ verb: ProjectRequest.Verb, _ services: [String], _ flags: RequestOption...) throws
+    private func runLifecycleCommand(
+        _ verb: ProjectRequest.Verb, _ services: [String], _ flags: RequestOption...
+    ) throws
         -> String
     {
         var change = ProjectRequest(verb: verb, directories: request.directories, services: services)

@@ -22,7 +22,7 @@ struct ConfigCheck: Command {
 
     @Flag(help: "Print the output as JSON.") var json = false
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         do throws(ConfigurationFailure) {
             let (what, notes) = try check()
             guard !json else { return CommandOutput(text: "\(report([], notes))\n") }
@@ -42,7 +42,7 @@ struct ConfigCheck: Command {
         case .workload:
             let compiled = try ConfigurationCompiler.compile(
                 bytes, file: file, trustDomain: source.domain.trustDomain)
-            if let trouble = AppliedTimes.trouble(of: compiled.configuration) {
+            if let trouble = AppliedSchedules.timeZoneError(of: compiled.configuration) {
                 throw ConfigurationFailure(
                     file: file, problems: [ConfigurationProblem(line: compiled.scheduleLine, trouble)])
             }

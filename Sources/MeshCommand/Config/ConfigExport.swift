@@ -18,14 +18,14 @@ struct ConfigExport: Command {
     @Argument(help: "A new or empty directory.", completion: .directory) var directory: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         // Wait for the latest deployment orders, which a manager that has just started may not have received yet.
         if let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) {
             try DomainHosts(runner)?.waitUntilSynced()
         }
         let export = try ProjectExport(of: project, options.directories.paths)
         try export.write(to: directory)
-        let commands: [String] = export.commands(in: directory)
+        let commands: [String] = export.applyCommands(in: directory)
         guard !options.json else {
             let facts = JSON.object([
                 "project": .text(project), "directory": .text(directory), "files": .number(export.fileCount),

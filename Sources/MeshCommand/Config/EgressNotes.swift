@@ -20,19 +20,19 @@ enum EgressNotes {
             entry.reasonNeverMatches.map { ConfigurationProblem(line: line, $0) }
         }
         guard futile.isEmpty else { throw ConfigurationFailure(file: file, problems: futile) }
-        return missing(compiled.configuration).map { host, error in
+        return missingEntries(compiled.configuration).map { host, error in
             ConfigurationProblem(line: entries.first { $0.0.host == host }?.1 ?? 1, error)
         }
     }
 
     /// Returns the entries that `egress` needs for its host names to be reachable from this host. A name that doesn't resolve
     /// within a few seconds is skipped.
-    static func missing(
+    static func missingEntries(
         _ configuration: WorkloadConfiguration, only host: String? = nil
     ) -> [(host: String, error: ConfigurationError)] {
         let listed = Set(configuration.egress.compactMap(\.host)).filter { !NetworkLiteral.isAddress($0) }
         let hosts = listed.filter { host == nil || $0 == host }.sorted()
-        let answers = hosts.map { Lookup.begin($0) }
+        let answers = hosts.map { BackgroundDNSLookup.begin($0) }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
         return zip(hosts, answers).flatMap { host, answer in
             let addresses = answer?.wait(until: deadline) ?? []
@@ -46,7 +46,7 @@ enum EgressNotes {
 /// Resolves a name on a separate thread, because getaddrinfo(3) has no timeout.
 ///
 /// The thread writes the addresses to a pipe, and shares no other state.
-private struct Lookup {
+private struct BackgroundDNSLookup {
     private let reader: Int32
 
     private final class Work: Sendable {
@@ -58,7 +58,7 @@ private struct Lookup {
         }
     }
 
-    static func begin(_ host: String) -> Lookup? {
+    static func begin(_ host: String) -> BackgroundDNSLookup? {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { return nil }
         let work = Unmanaged.passRetained(Work(host: host, writer: ends[1]))
@@ -68,7 +68,7 @@ private struct Lookup {
             { argument in
                 guard let argument else { return nil }
                 let work = Unmanaged<Work>.fromOpaque(argument).takeRetainedValue()
-                let numbers = Lookup.addresses(of: work.host)
+                let numbers = BackgroundDNSLookup.addresses(of: work.host)
                 _ = numbers.withUnsafeBytes { write(work.writer, $0.baseAddress, $0.count) }
                 close(work.writer)
                 return nil
@@ -79,7 +79,7 @@ private struct Lookup {
             return nil
         }
         pthread_detach(thread)
-        return Lookup(reader: ends[0])
+        return BackgroundDNSLookup(reader: ends[0])
     }
 
     /// Returns the resolved addresses, or nil if the lookup doesn't finish by the deadline.

@@ -23,14 +23,14 @@ enum LaunchCompletion {
 
     static func script(for shell: CompletionShell) -> String {
         switch shell {
-        case .zsh: zsh
-        case .fish: fish
-        default: bash
+        case .zsh: zshScript
+        case .fish: fishScript
+        default: bashScript
         }
     }
 
     /// The bash script. If bash-completion is loaded, the command after `--` is completed as a standalone command.
-    private static var bash: String {
+    private static var bashScript: String {
         let cases = options.filter { $0.value != nil }.map { option in
             let words = option.words.joined(separator: " ")
             let reply =
@@ -60,7 +60,7 @@ enum LaunchCompletion {
             """
     }
 
-    private static var zsh: String {
+    private static var zshScript: String {
         let lines = options.map { option in
             let help = quoted(option.help, "[]:\\")
             let value = option.value.map { value in
@@ -79,7 +79,7 @@ enum LaunchCompletion {
             """
     }
 
-    private static var fish: String {
+    private static var fishScript: String {
         let lines = options.map { option in
             var line =
                 "complete -c mesh-launch -n $before -l \(option.name.dropFirst(2)) -d '\(quoted(option.help, "\\"))'"

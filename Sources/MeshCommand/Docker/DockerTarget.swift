@@ -21,11 +21,11 @@ struct DockerTarget {
     }
 
     /// Sets `MESH_HOST` if docker's engine is reached over ssh. Throws for any other kind of remote engine.
-    func follow() throws(CommandError) {
+    func selectMeshHost() throws(CommandError) {
         guard endpoint.socket == nil else { return }
         let isSSH: Bool = endpoint.address.hasPrefix("ssh://")
         let subject: String = "\(endpoint.source) names \(endpoint.address)"
-        guard let own = try SSHHost.named() else {
+        guard let own = try SSHHost.fromEnvironment() else {
             guard isSSH else {
                 throw CommandError(
                     "\(subject), but mesh reaches other machines only by ssh; nothing was changed",

@@ -55,7 +55,7 @@ struct Eject: Command {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let applied = try AppliedFiles(
             files, trustDomain: domain.trustDomain, selection: compose.value, directories: paths)
@@ -63,7 +63,7 @@ struct Eject: Command {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
-        try file.refuseOutsiders(in: paths)
+        try file.checkProjectNameCollision(in: paths)
         let project = try EjectedProject(file, options.directories.value, isLocal: local)
         var ejection = Ejection(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
@@ -75,7 +75,7 @@ struct Eject: Command {
         }
         try ejection.carryOut()
         if !dryRun {
-            MoveInRecord.forget(file.plan.namespace, paths)
+            DockerImportRecord.delete(file.plan.namespace, paths)
             try file.record(in: paths, isEjected: true)
         }
         let notes = project.notes + ejection.notes + ownFiles
@@ -87,22 +87,22 @@ struct Eject: Command {
             }
             let facts = JSON.object([
                 "project": .text(project.name), "done": .bool(!dryRun), "steps": .list(steps),
-                "notes": .list(notes.map(JSON.text)), "next": .text(next(file)),
+                "notes": .list(notes.map(JSON.text)), "next": .text(dockerUpCommand(file)),
             ])
             return CommandOutput(text: "\(facts)\n")
         }
         let lines =
             ejection.steps.map { "\($0.name): \($0.outcome.text)" } + notes.map { "note: \($0)" }
-            + [dryRun ? "Nothing was changed." : "Next: \(next(file))"]
+            + [dryRun ? "Nothing was changed." : "Next: \(dockerUpCommand(file))"]
         return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined())
     }
 
     /// Returns the `docker compose up` command line that starts the same project in docker.
-    private func next(_ file: AppliedCompose) -> String {
+    private func dockerUpCommand(_ file: AppliedCompose) -> String {
         let named = files + compose.file
         let isFound =
             compose.file.isEmpty && named.count <= 1
-            && ComposeDirectory.project(in: file.plan.project.directory) == file.source
+            && ComposeDirectory.composeFile(in: file.plan.project.directory) == file.source
         var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.directory] : []
         if !isFound { words += named.flatMap { ["-f", $0] } }
         if file.isExport, compose.envFile.isEmpty {
@@ -147,7 +147,7 @@ private struct Ejection {
         engine = DockerVolumes(docker: docker, project: project.name)
     }
 
-    private mutating func tell(_ kind: String, _ name: String, _ outcome: String) {
+    private mutating func recordStep(_ kind: String, _ name: String, _ outcome: String) {
         steps.append(
             (kind, name, isDry ? "would be \(outcome)" : OutcomeText(outcome, json: "is " + outcome)))
     }
@@ -176,25 +176,25 @@ private struct Ejection {
                     "docker already has a volume \(volume.name), whose data may differ from \(volume.title)",
                     fix: "use --replace to keep it under another name and copy mesh's volume in its place")
             }
-            try engine.refuseObstacles(to: volume, isReplaced: state == .other)
+            try engine.checkForConflicts(to: volume, isReplaced: state == .other)
             open.append((volume, state == .other))
         }
-        if !isDry { try engine.clean() }
+        if !isDry { try engine.removeTemporaries() }
         // If the project was already ejected, load only the missing images, because docker's images may now be newer than mesh's.
         try loadImages(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
-            try stop()
-            try gather()
+            try pauseServices()
+            try moveVolumesHere()
             for (volume, path, _) in project.binds {
                 if !isDry, let line = try OriginDirectory.moveVolume(volume, at: path, paths) {
                     notes.append(line)
                 }
-                tell("bind", volume.qualifiedName, "put at \(path)")
+                recordStep("bind", volume.qualifiedName, "put at \(path)")
             }
             for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
             if !isDry { try engine.addPlaceholders(for: project.volumes) }
         } catch {
-            throw goBack(after: CommandError(error))
+            throw rollBack(after: CommandError(error))
         }
         // Turn the pause into a permanent stop, which also closes the published ports that docker needs.
         for (hosts, names) in project.services where !isDry {
@@ -218,26 +218,26 @@ private struct Ejection {
             let tag = image.tags[0]
             if !all, try !engine.docker.run(["images", "--quiet", tag]).isEmpty { continue }
             if !isDry {
-                guard let stored = image.stored(in: paths) else {
+                guard let stored = image.storedImage(in: paths) else {
                     notes.append("mesh has no image \(tag), so docker will pull or build it")
                     continue
                 }
                 try image.load(stored, by: engine.docker, scratch: scratch, paths)
             }
-            tell("image", tag, "loaded into docker")
+            recordStep("image", tag, "loaded into docker")
         }
     }
 
-    private mutating func stop() throws {
+    private mutating func pauseServices() throws {
         for (hosts, names) in project.services {
             let specs: [WorkloadSpec] = try names.compactMap { try hosts.acceptedOrder(.order($0))?.spec }
-            for level in StartDependency.endLevels(of: names, among: specs) where !isDry {
+            for level in StartDependency.shutdownLevels(of: names, among: specs) where !isDry {
                 let pause = try ServicePause(of: level, hosts)
                 pauses.append(pause)
                 try pause.begin()
                 try hosts.waitUntilEnded(level)
             }
-            for name in names { tell("service", name.description, "stopped") }
+            for name in names { recordStep("service", name.description, "stopped") }
         }
         guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {
             return
@@ -247,7 +247,7 @@ private struct Ejection {
             fix: "find it with mesh status, and stop it first")
     }
 
-    private mutating func gather() throws {
+    private mutating func moveVolumesHere() throws {
         guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
         for (title, move) in project.volumes.map({ ($0.title, $0.move) })
             + project.binds.map({ ($0.volume.qualifiedName, $0.move) })
@@ -257,7 +257,7 @@ private struct Ejection {
             // with another volume.
             let group = try domain.group(withVolume: title)
             if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).perform() }
-            tell("move", title, "moved here from \(former.home)")
+            recordStep("move", title, "moved here from \(former.home)")
         }
     }
 
@@ -266,21 +266,21 @@ private struct Ejection {
             let other =
                 "\(volume.name).before-\(WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber))"
             if !isDry { try engine.setAside(volume.name, as: other) }
-            tell("aside", volume.name, "kept as docker's volume \(other)")
+            recordStep("aside", volume.name, "kept as docker's volume \(other)")
         }
         if !isDry {
             try engine.copy(volume)
             made.append(volume.name)
         }
-        tell("volume", volume.title, "copied to docker's volume \(volume.name)")
+        recordStep("volume", volume.title, "copied to docker's volume \(volume.name)")
     }
 
     /// Removes this run's copies and resumes the services in mesh. Otherwise the copies would become outdated, and docker compose
     /// would start with only part of the data.
-    private func goBack(after failure: CommandError) -> CommandError {
+    private func rollBack(after failure: CommandError) -> CommandError {
         var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome.text)" }
         do {
-            try engine.clean()
+            try engine.removeTemporaries()
             for name in made { try engine.remove(name) }
         } catch { facts.append("docker may have incomplete volumes") }
         do {

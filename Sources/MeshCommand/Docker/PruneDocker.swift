@@ -28,32 +28,34 @@ struct PruneDocker: Command {
     var docker: String = "docker"
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let known = KnownProjects(paths)
         let identity: ProjectIdentity = try known.project(
             for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
         ).identity
-        var record = try MoveInRecord(of: identity.namespace, paths, locks: true)
+        var record = try DockerImportRecord(of: identity.namespace, paths, locks: true)
         guard let runs = record.runs, !record.isUnfinished else {
             throw CommandError(
                 "this host has completed no import of \(identity.name) from docker; nothing was changed",
                 fix: "run this command as the user and on the host that ran mesh apply --from-docker")
         }
         let engine = DockerVolumes(docker: try DockerClient(docker), project: record.project ?? identity.name)
-        try engine.clean()
+        try engine.removeTemporaries()
         let containers: [ComposeContainer] = try ComposeContainer.all(of: engine.project, engine.docker)
         let mounted: [String] = containers.flatMap(\.mounts).filter(\.isVolume).map(\.source)
         let names = Set(try record.imports.map(\.name) + mounted + engine.volumesOfProject()).intersection(
             try engine.volumes())
-        let volumes: [LeftoverChoice.Volume] = try names.sorted().map { name in
-            LeftoverChoice.Volume(
-                name: name, users: try engine.users(of: name),
+        let volumes: [DockerCleanupPlan.Volume] = try names.sorted().map { name in
+            DockerCleanupPlan.Volume(
+                name: name, users: try engine.containerIDs(of: name),
                 digest: record.imports.contains { $0.name == name } ? try engine.digest(of: name) : nil)
         }
         var ownData: [String: String] = [:]
-        for container in containers { ownData[container.id] = try engine.ownData(of: container).first }
-        let choice = LeftoverChoice(
+        for container in containers {
+            ownData[container.id] = try engine.dataOutsideMounts(of: container).first
+        }
+        let choice = DockerCleanupPlan(
             containers: containers, volumes: volumes, runs: runs, imports: record.imports,
             meshVolumes: try known.volumes(), ownData: ownData)
         if !dryRun {
@@ -65,7 +67,7 @@ struct PruneDocker: Command {
 
     /// Removes the selected containers and volumes. `--force` isn't used, so that docker rejects a container that has just
     /// started, or a volume that has just come into use.
-    private func remove(_ choice: LeftoverChoice, from engine: DockerVolumes) throws(CommandError) {
+    private func remove(_ choice: DockerCleanupPlan, from engine: DockerVolumes) throws(CommandError) {
         for container in choice.removedContainers { try engine.docker.run(["rm", container.id]) }
         for name in choice.removedVolumes { try engine.docker.run(["volume", "rm", name]) }
         guard choice.keptContainers.isEmpty else { return }
@@ -79,8 +81,8 @@ struct PruneDocker: Command {
     /// Formats the command's output.
     ///
     /// - Parameter hasDigests: false if an earlier release made the import, and so recorded no content digests.
-    private func answer(_ choice: LeftoverChoice, hasDigests: Bool) -> CommandOutput {
-        func text(_ reason: LeftoverChoice.Reason) -> String {
+    private func answer(_ choice: DockerCleanupPlan, hasDigests: Bool) -> CommandOutput {
+        func text(_ reason: DockerCleanupPlan.Reason) -> String {
             switch reason {
             case .notImported:
                 hasDigests ? "it was not imported" : "an earlier release didn't record its content"

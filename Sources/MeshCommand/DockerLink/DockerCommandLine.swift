@@ -42,7 +42,7 @@ struct DockerCommandLine {
     init?(_ words: [String]) {
         guard
             let leading = try? ComposeArguments(
-                words, options: ComposeVerb.clientOptions, endingAtOperand: true),
+                words, options: ComposeSubcommand.clientOptions, endingAtOperand: true),
             !leading.wantsHelp, let first = leading.operands.first
         else { return nil }
         let count: Int = ["container", "volume", "network", "system", "service"].contains(first) ? 2 : 1
@@ -69,7 +69,7 @@ struct DockerCommandLine {
     /// The arguments that may name an image that the command reads.
     var images: [String] {
         switch imageAction {
-        case "run", "create": return [runLine.image].compactMap { $0 }
+        case "run", "create": return [runArguments.image].compactMap { $0 }
         case "tag": return Array(operands.suffix(2).prefix(1))
         case "save", "push", "inspect", "history": return imageOperands
         default: return []
@@ -78,13 +78,14 @@ struct DockerCommandLine {
 
     var references: [Reference] {
         switch verb {
-        case "run", "create", "service create": return runLine.options.flatMap(DockerCommandLine.references)
+        case "run", "create", "service create":
+            return runArguments.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":
             // If the arguments can't be parsed because of an unknown option, treat every operand as a possible container name.
             let named: [String] = (try? parsed())?.operands ?? operands
             let names: [String] =
                 verb == "cp"
-                ? named.compactMap { CopyEnd($0).workload }
+                ? named.compactMap { CopyLocation($0).workload }
                 : (try? parsed()) == nil ? named : Array(named.prefix(1))
             return names.map(Reference.container)
         case "inspect": return operands.flatMap { [.container($0), .volume($0)] }
@@ -136,7 +137,7 @@ struct DockerCommandLine {
     }
 
     /// The image of a `docker run` command line, and the options with values that precede it.
-    private var runLine: (options: [(name: String, value: String)], image: String?) {
+    private var runArguments: (options: [(name: String, value: String)], image: String?) {
         var (rest, found): (ArraySlice<String>, [(name: String, value: String)]) = (arguments[...], [])
         while let word = rest.popFirst() {
             guard word.hasPrefix("-"), word != "--" else { return (found, word == "--" ? rest.first : word) }

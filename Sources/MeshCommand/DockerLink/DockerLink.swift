@@ -15,7 +15,7 @@ struct DockerLink {
     init(_ words: [String]) { self.words = words }
 
     func run() throws {
-        guard let command = DockerCommandLine(words) else { try MeshLink.docker.runHiddenProgram() }
+        guard let command = DockerCommandLine(words) else { try MeshLink.docker.execRealDocker() }
         if command.verb == "compose" { return try ComposeCommand.run(words, isLinked: true) }
         let isList: Bool = ["ps", "volume ls"].contains(command.verb)
         let environment: [String: String] = ProcessEnvironment.environment()
@@ -24,7 +24,7 @@ struct DockerLink {
                 case .container(let text)? = command.references.first,
                 let container = try names.container(called: text)
             {
-                return try serve(command, container)
+                return try runInMesh(command, container)
             }
             if let refusal = names.refusal(of: command) { throw refusal }
             if isList, command.verb == "ps" ? !names.containers.isEmpty : !names.volumes.isEmpty {
@@ -35,24 +35,24 @@ struct DockerLink {
         }
         if !(command.images + command.removedImages).isEmpty,
             let target = try? DockerTarget(command.variables),
-            (try? target.follow()) != nil, try SSHHost.named() == nil
+            (try? target.selectMeshHost()) != nil, try SSHHost.fromEnvironment() == nil
         {
-            try OlderImages.prepare(for: command, .current())
+            try DockerImageRefresh.prepare(for: command, .current())
         }
         // Restore the original environment, because docker receives its options as typed and must not also find them in variables.
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {
             if let value = environment[name] { setenv(name, value, 1) } else { unsetenv(name) }
         }
-        try MeshLink.docker.runHiddenProgram()
+        try MeshLink.docker.execRealDocker()
     }
 
     /// Returns the docker-style names of mesh's containers and volumes on the target machine. Returns nil if that machine has no
     /// suitable mesh, or mesh can't reach it.
     private func names(for command: DockerCommandLine) throws -> DockerNames? {
-        guard let target = try? DockerTarget(command.variables), (try? target.follow()) != nil else {
+        guard let target = try? DockerTarget(command.variables), (try? target.selectMeshHost()) != nil else {
             return nil
         }
-        guard let host = try SSHHost.named() else { return try DockerNames(.current()) }
+        guard let host = try SSHHost.fromEnvironment() else { return try DockerNames(.current()) }
         do {
             if let names = try HostInquiry.dockerNames(of: host) { return names }
         } catch let code as ExitCode where code.rawValue == 127 { return nil }
@@ -60,7 +60,7 @@ struct DockerLink {
         return nil
     }
 
-    private func serve(_ command: DockerCommandLine, _ container: DockerNames.Container) throws {
+    private func runInMesh(_ command: DockerCommandLine, _ container: DockerNames.Container) throws {
         let arguments: ComposeArguments = try command.parsed()
         let request: ProjectRequest = try ProjectRequest(verb: .ps, options: arguments.options)
             .withLocalValues()
@@ -75,15 +75,17 @@ struct DockerLink {
         switch command.verb {
         case "exec":
             if !request.has(.interactive) { ProjectRequest.closeInput() }
-            try MeshProcess.runPlain(
+            try MeshProcess.runSubcommand(
                 ["exec"] + request.words(for: .interactive, .tty, .detach, .env, .user, .workdir) + program
                     + [container.instance, "--"] + operands.dropFirst())
         case "logs":
-            try MeshProcess.runPlain(
-                ["logs", "--as-compose", "--no-prefix"] + request.logWords + program + [container.instance])
+            try MeshProcess.runSubcommand(
+                ["logs", "--as-compose", "--no-prefix"] + request.logArguments + program + [
+                    container.instance
+                ])
         default:
             var copy = try FileCopy(from: operands[0], to: operands[1])
-            copy.followDocker(request, program: container.program)
+            copy.applyDockerOptions(request, program: container.program)
             try copy.run(at: [container.instance])
         }
     }

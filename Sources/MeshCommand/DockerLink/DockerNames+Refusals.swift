@@ -19,8 +19,10 @@ extension DockerNames {
     private func match(_ reference: DockerCommandLine.Reference, verb: String) -> (String, String)? {
         switch reference {
         case .container(let text):
-            if let container = containers.first(where: { $0.isCalled(text) }) {
-                return ("\(text) is a container of mesh", DockerNames.equivalent(of: verb, for: container))
+            if let container = containers.first(where: { $0.matches(text) }) {
+                return (
+                    "\(text) is a container of mesh", DockerNames.equivalentCommand(of: verb, for: container)
+                )
             }
             if let container = containers.first(where: { $0.doubtfulNames.contains(text) }) {
                 return (
@@ -28,7 +30,7 @@ extension DockerNames {
                     "run up -d once for \(container.project) to record its names"
                 )
             }
-            return leftovers.first { DockerNames.isAny(of: [$0.name], text) }.map {
+            return leftovers.first { DockerNames.matchesAny(of: [$0.name], text) }.map {
                 (
                     "\(text) is an outdated container of \($0.project); that project runs in mesh",
                     "see mesh prune-docker"
@@ -36,7 +38,10 @@ extension DockerNames {
             }
         case .volume(let text):
             return volumes.first { $0.names.contains(text) }.map {
-                ("\(text) is a volume of mesh", DockerNames.equivalent(of: verb, for: $0, called: text))
+                (
+                    "\(text) is a volume of mesh",
+                    DockerNames.equivalentCommand(of: verb, for: $0, called: text)
+                )
             }
         case .containerPattern(let pattern):
             return containers.first { $0.names.contains { DockerNames.matches($0, pattern) } }.map {
@@ -71,7 +76,7 @@ extension DockerNames {
         return [name, "/" + name].contains { filter.matches(Array($0.utf8)[...]) }
     }
 
-    private static func equivalent(of verb: String, for container: Container) -> String {
+    private static func equivalentCommand(of verb: String, for container: Container) -> String {
         let compose: String = "use mesh compose -p \(container.project)"
         return switch verb {
         case "start", "stop", "restart", "kill", "top", "wait": "\(compose) \(verb) \(container.service)"
@@ -90,7 +95,8 @@ extension DockerNames {
         }
     }
 
-    private static func equivalent(of verb: String, for volume: Volume, called name: String) -> String {
+    private static func equivalentCommand(of verb: String, for volume: Volume, called name: String) -> String
+    {
         switch verb {
         case "volume rm": "use mesh volume remove \(volume.title)"
         case "run", "create", "service create":

@@ -22,7 +22,7 @@ struct DockerNames {
         /// the service's other aliases.
         let doubtfulNames: [String]
 
-        func isCalled(_ text: String) -> Bool { DockerNames.isAny(of: names + [id], text) }
+        func matches(_ text: String) -> Bool { DockerNames.matchesAny(of: names + [id], text) }
     }
 
     struct Volume: Equatable {
@@ -50,9 +50,9 @@ struct DockerNames {
         )
         for project in try known.all() where !project.isEjected {
             let identity: ProjectIdentity = project.identity
-            let record = try MoveInRecord(of: identity.namespace, paths, locks: false)
+            let record = try DockerImportRecord(of: identity.namespace, paths, locks: false)
             var outline = ProjectOutline(identity)
-            outline.addExisting(specs)
+            outline.addDeployedServices(specs)
             for service in outline.services {
                 if let spec = specs[service.workload] { add(service, of: spec, outline, identity) }
             }
@@ -102,7 +102,7 @@ struct DockerNames {
 
     /// Returns the container with this name or id, if any. Throws if several containers match.
     func container(called text: String) throws(CommandError) -> Container? {
-        let found: [Container] = containers.filter { $0.isCalled(text) }
+        let found: [Container] = containers.filter { $0.matches(text) }
         guard Set(found.map(\.instance)).count > 1 else { return found.first }
         throw CommandError(
             "\(text) may mean any of \(found.map(\.instance).joined(separator: ", ")); nothing was changed",
@@ -111,7 +111,7 @@ struct DockerNames {
 
     /// Returns whether `text` matches one of `names`. An id also matches by a prefix of at least twelve digits, the length that
     /// docker prints.
-    static func isAny(of names: [String], _ text: String) -> Bool {
+    static func matchesAny(of names: [String], _ text: String) -> Bool {
         let name: Substring = text.dropFirst(text.hasPrefix("/") ? 1 : 0)
         return names.contains {
             $0 == name || $0.utf8.count == 64 && name.utf8.count >= 12 && $0.hasPrefix(name)

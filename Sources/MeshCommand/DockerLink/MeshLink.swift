@@ -13,7 +13,7 @@ enum MeshLink: String {
 
     func run(_ words: [String]) throws {
         ExitCodes.followCompose = true
-        if RealDocker.areLinksOff { try runHiddenProgram() }
+        if RealDocker.areLinksOff { try execRealDocker() }
         switch self {
         case .compose: try ComposeCommand.run(words, isLinked: true)
         case .docker: try DockerLink(words).run()
@@ -21,7 +21,7 @@ enum MeshLink: String {
     }
 
     /// Replaces this process with the real docker program that the link shadows, passing the arguments unchanged.
-    func runHiddenProgram() throws(CommandError) -> Never {
+    func execRealDocker() throws(CommandError) -> Never {
         // The docker client sets this variable when it runs a plugin, except when it requests the plugin's metadata.
         let isPlugin: Bool =
             getenv("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND") != nil

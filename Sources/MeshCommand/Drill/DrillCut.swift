@@ -39,7 +39,7 @@ struct DrillCut: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         var drill = DrillReport(workload: workload)
         // Drill the instances in sequence: sidecars of one host would skew each other's measurements.
         for instance in try Instance.named(workload, in: options.directories.paths) {

@@ -40,7 +40,7 @@ struct Edges: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let format: EdgesReport.Format =
             switch form {
             case .dot: .dot

@@ -75,11 +75,13 @@ struct Exec: ParsableCommand {
     }
 
     func validate() throws {
-        guard !words.isEmpty else {
+        guard !rawCommand.isEmpty else {
             throw ValidationError(
                 "mesh exec \(workload) requires a command; use mesh exec \(workload) COMMAND")
         }
-        if command.first == "--privileged", let refusal = ComposeVerb.exec.refusal(among: ["--privileged"]) {
+        if command.first == "--privileged",
+            let refusal = ComposeSubcommand.exec.unsupportedOptionError(among: ["--privileged"])
+        {
             throw ValidationError(refusal.description)
         }
         if let wrong = env.first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
@@ -91,7 +93,7 @@ struct Exec: ParsableCommand {
     func run() throws {
         let name: String = workload + (index.flatMap { $0 > 0 ? ".\($0)" : nil } ?? "")
         let inner = program == nil ? ProgramArgument.find(name, in: directories.paths) : nil
-        var order: ProgramExecRequest = Exec.passedOrder() ?? typedOrder()
+        var order: ProgramExecRequest = Exec.orderFromAgent() ?? orderFromArguments()
         order.program = order.program ?? inner?.program
         do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
             throw CommandError(
@@ -100,8 +102,8 @@ struct Exec: ParsableCommand {
         }
     }
 
-    private func typedOrder() -> ProgramExecRequest {
-        var order = ProgramExecRequest(words: words)
+    private func orderFromArguments() -> ProgramExecRequest {
+        var order = ProgramExecRequest(words: rawCommand)
         (order.hasTerminal, order.program, order.user, order.isDetached) = (tty, program, user, detach)
         order.directory = workdir.map { Array($0.utf8) }
         order.transfer = getenv(FileTransfer.variableName).flatMap {
@@ -123,7 +125,8 @@ struct Exec: ParsableCommand {
         }
         if order.transfer?.action == .unpack { noteReplicas(of: name) }
         var target: ProgramTarget? = try ProgramTarget(toEnter: name, hosts, paths)
-        if target == nil, let transfer = order.transfer, let files = try StoppedFiles(of: name, paths) {
+        if target == nil, let transfer = order.transfer, let files = try StoppedInstanceFiles(of: name, paths)
+        {
             target = hosts.local ? nil : try files.otherHost()
             if target == nil { try files.perform(transfer) }
         }
@@ -160,7 +163,7 @@ struct Exec: ParsableCommand {
     }
 
     /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.
-    private static func passedOrder() -> ProgramExecRequest? {
+    private static func orderFromAgent() -> ProgramExecRequest? {
         guard let file = getenv(ExecSession.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
         else { return nil }
@@ -169,7 +172,7 @@ struct Exec: ParsableCommand {
     }
 
     /// The program and its arguments as raw bytes, taken from the end of the command line.
-    private var words: [[UInt8]] {
+    private var rawCommand: [[UInt8]] {
         var words: [[UInt8]] = []
         var next = mesh_arguments()!
         while let word = next.pointee {

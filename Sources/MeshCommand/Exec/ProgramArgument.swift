@@ -16,7 +16,7 @@ enum ProgramArgument {
         else { return nil }
         let name = MeshNames.replacingUnderscores(text)
         let specs = StoredOrders.specs(in: paths)
-        guard ManagedNames.called(name, among: Array(specs.keys)).isEmpty else { return nil }
+        guard ManagedNames.matching(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in
             (spec.decodedConfiguration?.programs ?? []).filter {
                 [$0.name, "\(workload.namespace)/\($0.name)"].contains(name)

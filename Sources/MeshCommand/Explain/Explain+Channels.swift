@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 extension Explain {
-    typealias Ends = (known: [ExplainedEnd], silent: [String])
+    typealias Ends = (known: [FlowParticipant], silent: [String])
 
     /// Explains whether messages on `channel` may pass from the publisher to its subscribers.
     ///
@@ -21,7 +21,7 @@ extension Explain {
         var ends: [WorkloadName: Ends] = [:]
         for name in subscriber.map({ [$0.description] }) ?? Set(instances.map(\.workload)).sorted() {
             guard let workload = try? WorkloadName(argument: name), workload != publisher else { continue }
-            let found = Explain.ends(instances.filter { $0.workload == name }, policy)
+            let found = Explain.decisionInputs(instances.filter { $0.workload == name }, policy)
             let listens = found.known.contains { !$0.end.configuration.subscribes.isEmpty }
             if subscriber != nil || listens { ends[workload] = found }
         }

@@ -11,22 +11,22 @@ extension Explain {
     /// - Parameters:
     ///   - instances: all instances running on this host.
     ///   - elsewhere: returns the callee's instances on other hosts.
-    static func outside(
+    static func explainOutsideAccess(
         _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, request: ExplainedRequest?,
         _ instances: [Instance],
-        _ policy: CompiledPolicy?, _ paths: MeshPaths, elsewhere: () throws -> [ExplainedEnd]
+        _ policy: CompiledPolicy?, _ paths: MeshPaths, elsewhere: () throws -> [FlowParticipant]
     ) rethrows -> Explanation {
-        let ends = Explain.ends(instances, policy)
+        let ends = Explain.decisionInputs(instances, policy)
         var explanation = Explanation(from: clients, to: callee, port: port)
         for own in ends.known {
             for (index, publication) in own.end.configuration.publish.enumerated()
-            where own.end.configuration.leads(publication, to: callee, port) {
+            where own.end.configuration.forwards(publication, to: callee, port) {
                 explanation.add(entry: index, of: own, at: Explain.now)
             }
         }
         let sites: [Site] =
             port.protocol == .tcp ? StoredOrders.spec(of: callee, in: paths)?.placement.sites ?? [] : []
-        var theirs: ExplainedEnd? = ends.known.first { $0.end.configuration.workload == callee }
+        var theirs: FlowParticipant? = ends.known.first { $0.end.configuration.workload == callee }
         if theirs == nil, !sites.isEmpty || request != nil { theirs = try elsewhere().first }
         for own in ends.known where own.end.configuration.workload == .sites {
             for site in sites where site.port == port.port && !site.deniesAllClients {
@@ -61,7 +61,9 @@ extension Explain {
 
 extension WorkloadConfiguration {
     /// Returns whether a published port forwards its clients to `port` of `callee`.
-    fileprivate func leads(_ publication: Publication, to callee: WorkloadName, _ port: ServicePort) -> Bool {
+    fileprivate func forwards(_ publication: Publication, to callee: WorkloadName, _ port: ServicePort)
+        -> Bool
+    {
         guard publication.port.protocol == port.protocol else { return false }
         if let way = forwardingTarget(of: publication) {
             return way.callee == callee && way.target == port.port

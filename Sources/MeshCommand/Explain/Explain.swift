@@ -48,12 +48,12 @@ struct Explain: Command {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let all = try Instance.all(in: options.directories.paths)
         let callers = all.filter { $0.matchesName(from) }
         let policy = try StoredPolicies.compiled(options.directories.paths)
-        var others = OtherEnds(hosts, options.directories.paths, policy)
-        var own = Explain.ends(callers, policy)
+        var others = RemoteParticipantLookup(hosts, options.directories.paths, policy)
+        var own = Explain.decisionInputs(callers, policy)
         if callers.isEmpty { own.known = try others.callers(from) }
         var guests: [GuestInstance] = GuestInstance.named(from, in: options.directories.paths)
         let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
@@ -70,18 +70,18 @@ struct Explain: Command {
                 from: caller, own.known, outside: host, port: port, at: Explain.scope(of: host))
             if let configuration = own.known.first?.end.configuration {
                 explanation.add(
-                    notes: EgressNotes.missing(configuration, only: host).map(\.error.description))
+                    notes: EgressNotes.missingEntries(configuration, only: host).map(\.error.description))
             }
         case .workload(let callee, let port) where caller == .outsideClients:
-            explanation = try Explain.outside(
+            explanation = try Explain.explainOutsideAccess(
                 caller, to: callee, port, request: request, all, policy, options.directories.paths
             ) {
-                try others.running(callee.description)
+                try others.runningInstances(callee.description)
             }
         case .workload(let callee, let port):
-            var theirs = Explain.ends(all.filter { $0.workload == callee.description }, policy)
-            if theirs.known.isEmpty { theirs.known = try others.running(callee.description) }
-            own.known = own.known.map { $0.standing(beside: theirs.known.first) }
+            var theirs = Explain.decisionInputs(all.filter { $0.workload == callee.description }, policy)
+            if theirs.known.isEmpty { theirs.known = try others.runningInstances(callee.description) }
+            own.known = own.known.map { $0.assumingRestart(beside: theirs.known.first) }
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
@@ -120,10 +120,10 @@ struct Explain: Command {
     }
 
     /// Returns the access decision inputs that these instances report, and the names of the instances that don't report them.
-    static func ends(
+    static func decisionInputs(
         _ instances: [Instance], _ policy: CompiledPolicy?
-    ) -> (known: [ExplainedEnd], silent: [String]) {
-        let ends = HostReports.instanceReports(by: instances).map { ExplainedEnd(told: $0, policy) }
+    ) -> (known: [FlowParticipant], silent: [String]) {
+        let ends = HostReports.instanceReports(by: instances).map { FlowParticipant(told: $0, policy) }
         let silent = zip(instances, ends).filter { $1 == nil }.map { "\($0.0.workload) (\($0.0.label))" }
         return (ends.compactMap { $0 }, silent)
     }

@@ -9,7 +9,7 @@ import SidecarProtocol
 import Workloads
 
 /// A running instance at one end of a flow, with the inputs of its access decision.
-struct ExplainedEnd {
+struct FlowParticipant {
     var instance: String
     var end: DecisionPreview.SidecarInputs
 }
@@ -37,8 +37,8 @@ struct Explanation {
 
     /// Explains a flow inside the mesh. An empty instance list means that the workload isn't running, or can't be queried from here.
     init(
-        from caller: WorkloadName, _ callers: [ExplainedEnd], to callee: WorkloadName,
-        _ callees: [ExplainedEnd], port: ServicePort, at now: Now
+        from caller: WorkloadName, _ callers: [FlowParticipant], to callee: WorkloadName,
+        _ callees: [FlowParticipant], port: ServicePort, at now: Now
     ) {
         self.caller = caller.description
         destination = .workload(callee, port)
@@ -69,7 +69,7 @@ struct Explanation {
         destination = .workload(callee, port)
     }
 
-    mutating func add(entry index: Int, of own: ExplainedEnd, at now: Now) {
+    mutating func add(entry index: Int, of own: FlowParticipant, at now: Now) {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
@@ -79,8 +79,8 @@ struct Explanation {
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
     /// allowed to call the workload.
     mutating func add(
-        _ site: Site, entry index: Int, of own: ExplainedEnd, to callee: WorkloadName,
-        knownAs theirs: ExplainedEnd?, _ port: ServicePort, at now: Now
+        _ site: Site, entry index: Int, of own: FlowParticipant, to callee: WorkloadName,
+        knownAs theirs: FlowParticipant?, _ port: ServicePort, at now: Now
     ) {
         let entry: Decision = DecisionPreview.outsideClientDecision(own.end, by: index, at: now)
         let decision: Decision =
@@ -105,7 +105,7 @@ struct Explanation {
     ///
     /// - Parameter scope: where the address is located, relative to this host.
     init(
-        from caller: WorkloadName, _ callers: [ExplainedEnd], outside host: String, port: ServicePort,
+        from caller: WorkloadName, _ callers: [FlowParticipant], outside host: String, port: ServicePort,
         at scope: AddressScope
     ) {
         self.caller = caller.description
@@ -122,9 +122,9 @@ struct Explanation {
 
     /// Explains a message on a channel, from one workload's state store to another's.
     init(
-        from publisher: WorkloadName, _ publishers: [ExplainedEnd], channel: String,
+        from publisher: WorkloadName, _ publishers: [FlowParticipant], channel: String,
         to subscriber: WorkloadName,
-        _ subscribers: [ExplainedEnd], at now: Now
+        _ subscribers: [FlowParticipant], at now: Now
     ) {
         caller = publisher.description
         destination = .channel(channel, subscriber)
@@ -148,7 +148,8 @@ struct Explanation {
     ///
     /// - Parameter peers: the identities with which the caller appears to the callee.
     mutating func addRequestRules(
-        of callees: [ExplainedEnd], for peers: [PolicySubject], isOutside: Bool = false, at port: ServicePort
+        of callees: [FlowParticipant], for peers: [PolicySubject], isOutside: Bool = false,
+        at port: ServicePort
     ) {
         for callee in callees
         where !findings.contains(where: { $0.instance == callee.instance && !$0.decision.isAllowed }) {
@@ -213,7 +214,7 @@ struct Explanation {
     }
 
     /// The sides whose instances don't all reach the same decision.
-    private var dividedSides: [String] {
+    private var sidesWithMixedDecisions: [String] {
         ["caller", "callee", "publisher", "subscriber"].filter { side in
             Set(findings.filter { $0.side == side }.map(\.decision.isAllowed)).count > 1
         }
@@ -227,7 +228,7 @@ struct Explanation {
         }
     }
 
-    private var deed: String {
+    private var actionDescription: String {
         switch destination {
         case .workload(let name, let port): "\(request.map { "send \($0) to" } ?? "call") \(name) at \(port)"
         case .outside(let host, let port): "call \(host) outside the mesh, at \(port)"
@@ -238,9 +239,9 @@ struct Explanation {
     var text: String {
         var lines: [String]
         switch verdict {
-        case .allowed: lines = ["allowed: \(caller) may \(deed)"]
-        case .denied: lines = ["denied: \(caller) may not \(deed)"]
-        case .unknown: lines = ["unknown: whether \(caller) may \(deed)"]
+        case .allowed: lines = ["allowed: \(caller) may \(actionDescription)"]
+        case .denied: lines = ["denied: \(caller) may not \(actionDescription)"]
+        case .unknown: lines = ["unknown: whether \(caller) may \(actionDescription)"]
         }
         for finding in findings {
             let decision = finding.decision
@@ -249,12 +250,13 @@ struct Explanation {
                 "  the \(finding.side), \(finding.workload) (\(finding.instance.prefix(8))), \(how) "
                     + decision.rule)
         }
-        for side in dividedSides {
+        for side in sidesWithMixedDecisions {
             let differ = "  (the \(side)'s instances differ: "
             lines.append(
                 differ
                     + (side == "callee"
-                        ? "calls go to one that allows them)" : "only those that allow it \(part(of: side)))")
+                        ? "calls go to one that allows them)"
+                        : "only those that allow it \(permissionPhrase(of: side)))")
             )
         }
         lines += guestNotes.map { "  \($0)" }
@@ -271,7 +273,7 @@ struct Explanation {
         return lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
-    private func part(of side: String) -> String {
+    private func permissionPhrase(of side: String) -> String {
         ["publisher": "may publish", "subscriber": "receive it"][side] ?? "may call"
     }
 

@@ -39,7 +39,7 @@ struct Flows: Command {
     }
 
     func run() throws {
-        guard watch else { return try answer().say() }
+        guard watch else { return try makeOutput().emit() }
         var view = try self.view()
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)
@@ -56,7 +56,7 @@ struct Flows: Command {
                     }
                 }
             }
-            view.tellWarning()
+            view.printWarning()
             let lines = records.map(Flow.init).map {
                 options.json ? "\($0.json)\n" : FlowTable.line($0, seenBy: $0.reporter)
             }
@@ -72,7 +72,7 @@ struct Flows: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         var view = try view()
         let reports = try view.gatherReports(
             HostQuery(

@@ -45,7 +45,7 @@ struct Forward: ParsableCommand {
         }
         let own =
             try identity.map { (name) throws(CommandError) in try WorkloadName(argument: name) }
-            ?? Forward.user()
+            ?? Forward.defaultIdentity()
         let wanted = try ports.map { (text) throws(CommandError) in
             try ForwardedPort(parsing: text, namespace: own.namespace)
         }
@@ -75,9 +75,9 @@ struct Forward: ParsableCommand {
             launch.stop()
             throw error
         }
-        let signal = Forward.wait(launch, &standing, wanted, signals)
+        let signal = Forward.monitorUntilSignal(launch, &standing, wanted, signals)
         launch.stop()
-        Forward.die(by: signal)
+        Forward.terminate(by: signal)
     }
 
     private func line(_ port: OpenedPort, at index: Int, _ own: WorkloadName) -> String {
@@ -96,7 +96,7 @@ struct Forward: ParsableCommand {
     }
 
     /// Returns the workload name derived from the current user's name.
-    static func user() throws(CommandError) -> WorkloadName {
+    static func defaultIdentity() throws(CommandError) -> WorkloadName {
         let name = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_name) } ?? "user-\(geteuid())"
         let label = Forward.label(name)
         guard let workload = try? WorkloadName(namespace: "default", name: label) else {
@@ -118,7 +118,7 @@ struct Forward: ParsableCommand {
     /// Reports refused connections until a signal arrives or the launched process exits.
     ///
     /// - Returns: the signal, or nil if the launched process exited by itself.
-    private static func wait(
+    private static func monitorUntilSignal(
         _ launch: ForwardLaunch, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
         _ signals: Int32
     ) -> Int32? {
@@ -146,11 +146,11 @@ struct Forward: ParsableCommand {
             }
             guard looks > 0 else { continue }
             looks -= 1
-            var updates = standing.refusals()
+            var updates = standing.newRefusalsText()
             if !updates.isEmpty { isTold = true }
             // If no refusal was recorded, probe for the cause, because connections that are closed when their permit is revoked
             // aren't recorded as refusals.
-            if looks == looksMaximum / 2, !isTold, let reason = standing.reason(ports) {
+            if looks == looksMaximum / 2, !isTold, let reason = standing.unreachableError(ports) {
                 updates = "mesh: \(reason)\n"
                 isTold = true
             }
@@ -162,7 +162,7 @@ struct Forward: ParsableCommand {
     private static let pause: useconds_t = 200_000
     private static let looksMaximum = 8
 
-    private static func die(by signal: Int32?) -> Never {
+    private static func terminate(by signal: Int32?) -> Never {
         guard let signal else {
             StandardError.write(
                 "mesh: port forwarding stopped because mesh-launch exited; run this command again\n")

@@ -33,11 +33,11 @@ struct ForwardStatus {
 
     /// Throws if one of the ports can't be reached now. No flow is opened for the check.
     func check(_ ports: [ForwardedPort]) throws(CommandError) {
-        if let reason = reason(ports) { throw reason }
+        if let reason = unreachableError(ports) { throw reason }
     }
 
     /// Returns an error that explains why one of the ports can't be reached now, or nil if all can.
-    func reason(_ ports: [ForwardedPort]) -> CommandError? {
+    func unreachableError(_ ports: [ForwardedPort]) -> CommandError? {
         let answers = AdminClient.send(
             ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },
             timeout: ForwardStatus.timeout)
@@ -64,7 +64,7 @@ struct ForwardStatus {
                     fix: "see mesh ping \(port.callee) for the cause")
             }
             let known = KnownNames(paths, (try? Instance.all(in: paths)) ?? [])
-            let near = known.has(port.callee) ? nil : known.suggestion(for: port.callee.description)
+            let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
                 "\(port.callee.name) isn't running",
                 fix: near ?? remedy(Remedy.notRunning, port) ?? "start it")
@@ -94,7 +94,7 @@ struct ForwardStatus {
     }
 
     /// The refusals since the last call, worded as in `mesh why`. Each is shown once, and again whenever its count doubles.
-    mutating func refusals() -> String {
+    mutating func newRefusalsText() -> String {
         var list = RefusalList()
         for file in StoredRecords.all(in: paths) where file.instance == instance.id {
             for flow in file.tail(bytes: 1 << 18) { list.add(flow, from: file) }

@@ -13,10 +13,11 @@ enum GuestChecks {
             $0.state == .bad
                 ? .note($0.subject, $0.text + " (only a full launch needs this)", fix: $0.fix) : $0
         }
-        return [certificate(issuer, paths), connection(paths)] + InstanceChecks.findings(paths) + namespaces
+        return [checkCertificate(issuer, paths), checkConnection(paths)] + InstanceChecks.findings(paths)
+            + namespaces
     }
 
-    private static func certificate(_ issuer: Certificate, _ paths: MeshPaths) -> Finding {
+    private static func checkCertificate(_ issuer: Certificate, _ paths: MeshPaths) -> Finding {
         let name: String = "\(issuer.hostName ?? "") in \(issuer.trustDomain)"
         guard StoredPolicies.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
             return .bad(
@@ -37,7 +38,7 @@ enum GuestChecks {
         return .ok("guest", "\(name), valid until \(issuer.notAfter.rfc3339)")
     }
 
-    private static func connection(_ paths: MeshPaths) -> Finding {
+    private static func checkConnection(_ paths: MeshPaths) -> Finding {
         let status: NodeStatus? = try? NodeQuery.request(.status, paths) {
             if case .status(let status) = $0 { status } else { nil }
         }

@@ -17,7 +17,7 @@ struct GuestJoin {
     let paths: MeshPaths
 
     /// Whether a guest's certificate can stay in use without a renewal.
-    static func isCurrent(
+    static func isValidWithoutRenewal(
         _ issuer: Certificate, in bundle: TrustBundle, tokenIDs: [[UInt8]], revoked: Set<[UInt8]>,
         at now: WallTime
     ) -> Bool {
@@ -43,7 +43,7 @@ struct GuestJoin {
                     "\(paths.state) belongs to a host of \(current.bundle.trustDomain), and a host can't become a guest",
                     fix: "set MESH_STATE_DIR and MESH_RUNTIME_DIR to empty directories for the guest")
             }
-            if Self.isCurrent(
+            if Self.isValidWithoutRenewal(
                 issuer, in: current.bundle, tokenIDs: tokens.map(\.id), revoked: revoked,
                 at: .current())
             {
@@ -77,7 +77,7 @@ struct GuestJoin {
     {
         let secret: SecretBytes =
             if current == nil { try KeyFiles.randomKey() } else { try KeyFiles.readKey(paths.issuerKeyFile) }
-        let call = GuestCall(
+        let call = GuestCertificateClient(
             token: token, key: SigningKeyPair(seed: secret), name: current?.issuer?.hostName ?? name,
             workloads: workloads, bundle: current?.bundle, revoked: revoked)
         let (grant, address) = try call.run(orAt: current.map { knownAddresses($0.bundle.roster) } ?? [])

@@ -55,9 +55,9 @@ struct GuestRemoval {
                 "guests cannot verify a takeover by a host that is no standby, so their tokens cannot be kept; nothing has changed",
                 fix: "omit --keep-guests, and then give all guests new tokens: mesh invite --guests")
         }
-        guard !keeps || own.count <= removal.roomToKeep else {
+        guard !keeps || own.count <= removal.keptIDCapacity else {
             throw CommandError(
-                "\(host) has \(own.count) guest tokens, but its removal can keep only \(removal.roomToKeep); nothing has changed",
+                "\(host) has \(own.count) guest tokens, but its removal can keep only \(removal.keptIDCapacity); nothing has changed",
                 fix: "cancel the tokens that aren't needed: see mesh invite --list")
         }
     }
@@ -66,7 +66,7 @@ struct GuestRemoval {
     var revokedIDs: [[UInt8]] { keeps ? [] : (own + stranded).map(\.terms.id) }
 
     /// The guests that the removed manager certified with a token that it never shared with other hosts.
-    private var unshared: [KnownGuest] {
+    private var guestsOfUnsharedTokens: [KnownGuest] {
         guests.filter { guest in
             roots.contains(guest.rootKeyID) && !tokens.contains { $0.terms.id == guest.tokenID }
         }
@@ -74,12 +74,12 @@ struct GuestRemoval {
 
     /// Lists the guests that the removal will disconnect, and asks for confirmation on a terminal.
     func confirm(isConfirmed: Bool) throws(CommandError) {
-        guard !keeps, !revokedIDs.isEmpty || !unshared.isEmpty else { return }
-        let ids: [[UInt8]] = revokedIDs + Set(unshared.map(\.tokenID))
+        guard !keeps, !revokedIDs.isEmpty || !guestsOfUnsharedTokens.isEmpty else { return }
+        let ids: [[UInt8]] = revokedIDs + Set(guestsOfUnsharedTokens.map(\.tokenID))
         let parts: [String] = ids.map { id in
             let users: [KnownGuest] = guests.filter { $0.tokenID == id }
             let list: String =
-                users.isEmpty ? "no guest is connected" : GuestTokenChecks.list(users, limit: 50)
+                users.isEmpty ? "no guest is connected" : GuestTokenChecks.nameList(users, limit: 50)
             return "\(SharedGuestToken.shortID(id)) (\(list))"
         }
         let (cause, advice): (String, String) =
@@ -134,7 +134,8 @@ struct GuestRemoval {
     /// Returns the token and key IDs that stay valid, for the statement that retires the manager's root.
     func keptIDs(room: Int) -> [[UInt8]] {
         guard keeps else { return [] }
-        let keys: [[UInt8]] = (late + unshared).prefix(Self.keptGuestsMaximum).map(\.issuerKeyID)
+        let keys: [[UInt8]] = (late + guestsOfUnsharedTokens).prefix(Self.keptGuestsMaximum).map(
+            \.issuerKeyID)
         return Array((own.map(\.termsID) + keys).prefix(room))
     }
 
@@ -170,12 +171,14 @@ struct GuestRemoval {
         }
         if case let renewing = cut.filter(\.renewsAnywhere), !renewing.isEmpty {
             notes.append(
-                "cut off until another manager renews the certificate: \(GuestTokenChecks.list(renewing, limit: 50))"
+                "cut off until another manager renews the certificate: \(GuestTokenChecks.nameList(renewing, limit: 50))"
             )
         }
-        if case let bound = late.filter({ !$0.renewsAnywhere }) + (keeps ? unshared : []), !bound.isEmpty {
+        if case let bound = late.filter({ !$0.renewsAnywhere }) + (keeps ? guestsOfUnsharedTokens : []),
+            !bound.isEmpty
+        {
             notes.append(
-                "only \(host) could renew the certificates of \(GuestTokenChecks.list(bound, limit: 50)), because of an "
+                "only \(host) could renew the certificates of \(GuestTokenChecks.nameList(bound, limit: 50)), because of an "
                     + "earlier release; put a new token into their secret file today")
         }
         let forgotten: [SharedGuestToken] = tokens.filter {

@@ -42,9 +42,9 @@ struct GuestTokenChecks {
             + unshared.sorted { $0.key.hex < $1.key.hex }.map { id, guests in
                 .note(
                     "guests",
-                    "token \(SharedGuestToken.shortID(id)) of \(Self.list(guests)) is known only to the manager that "
+                    "token \(SharedGuestToken.shortID(id)) of \(Self.nameList(guests)) is known only to the manager that "
                         + "created it, or is no longer valid",
-                    fix: "run mesh upgrade, or " + Self.replacement(id, guests[0].names))
+                    fix: "run mesh upgrade, or " + Self.replacementAdvice(id, guests[0].names))
             }
             + (earlier.isEmpty
                 ? []
@@ -52,15 +52,15 @@ struct GuestTokenChecks {
                     .note(
                         "guests",
                         "an earlier release renews only at the manager and the address that created its token: "
-                            + Self.list(earlier),
+                            + Self.nameList(earlier),
                         fix: "restart these guests with an image of this release")
                 ])
     }
 
     private func finding(on token: SharedGuestToken, _ review: inout GuestTokenReview) -> Finding? {
         let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
-        let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.list(users))")
-        let fix: String = Self.replacement(token.terms.id, token.terms.names)
+        let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.nameList(users))")
+        let fix: String = Self.replacementAdvice(token.terms.id, token.terms.names)
         if review.state(of: token) == .ended, !users.isEmpty {
             return .bad(
                 "guests",
@@ -77,7 +77,7 @@ struct GuestTokenChecks {
         {
             return .bad(
                 "guests",
-                "only \(token.manager) can renew the certificates of \(Self.list(earlier)), because of an earlier release, "
+                "only \(token.manager) can renew the certificates of \(Self.nameList(earlier)), because of an earlier release, "
                     + "and it is no longer at the address in token \(token.shortID); calls stop within a day",
                 fix: "use an image of this release, or " + fix)
         }
@@ -88,10 +88,10 @@ struct GuestTokenChecks {
             return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
         }
         guard review.state(of: token) == .active else { return nil }
-        return dependency(of: token, subject, entrances: review.joinableHosts(of: token), fix: fix)
+        return checkRedundancy(of: token, subject, entrances: review.joinableHosts(of: token), fix: fix)
     }
 
-    private func dependency(
+    private func checkRedundancy(
         of token: SharedGuestToken, _ subject: String, entrances: [KnownHost], fix: String
     )
         -> Finding
@@ -127,13 +127,13 @@ struct GuestTokenChecks {
             "\(subject) is valid until \(token.terms.expires.rfc3339) at \(places.joined(separator: ", "))")
     }
 
-    static func list(_ guests: [KnownGuest], limit: Int = 3) -> String {
+    static func nameList(_ guests: [KnownGuest], limit: Int = 3) -> String {
         let rest: String = guests.count > limit ? " and \(guests.count - limit) more" : ""
         return (guests.count == 1 ? "guest " : "guests ")
             + guests.prefix(limit).map(\.name).joined(separator: ", ") + rest
     }
 
-    static func replacement(_ id: [UInt8], _ names: [IdentityPattern]) -> String {
+    static func replacementAdvice(_ id: [UInt8], _ names: [IdentityPattern]) -> String {
         let options: String = names.map { " --may-run " + ("\($0)".contains("*") ? "'\($0)'" : "\($0)") }
             .joined()
         return

@@ -37,7 +37,7 @@ struct History: Command {
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        if let since { _ = try LogTime.prefix(since, now: .current()) }
+        if let since { _ = try LogTime.timestampPrefix(since, now: .current()) }
         let kinds = HistoryEntry.Kind.allCases.map(\.rawValue)
         if let wrong = kind.first(where: { !kinds.contains($0) }) {
             throw ValidationError("unknown --kind \(wrong); use one of: \(kinds.joined(separator: ", "))")
@@ -47,8 +47,8 @@ struct History: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
-        let begin: String? = try since.map { try LogTime.prefix($0, now: .current()) }
+    func makeOutput() throws -> CommandOutput {
+        let begin: String? = try since.map { try LogTime.timestampPrefix($0, now: .current()) }
         let report = HistoryReport(
             names: names, since: begin, kinds: kind, host: host, last: last.map { Int($0) ?? .max })
         return try report.answer(options.directories.paths, isJSON: options.json)

@@ -9,7 +9,7 @@ import Workloads
 
 enum HostEndpoints {
     /// Parses an IP address or a host name, with an optional port that defaults to `usual`.
-    static func read(_ text: String, port usual: UInt16) throws(CommandError) -> JoinToken.Address {
+    static func parse(_ text: String, port usual: UInt16) throws(CommandError) -> JoinToken.Address {
         var text = text
         let isBare = NetworkLiteral.isAddress(text) || !text.contains(":")
         if isBare { text = text.contains(":") ? "[\(text)]:\(usual)" : "\(text):\(usual)" }
@@ -25,11 +25,11 @@ enum HostEndpoints {
 
     /// Returns this host's addresses: first those of the interfaces with a default route, then those of its other networks.
     /// Bridges without a default route, such as those of container engines, are skipped because they reach no other host.
-    static func own(port: UInt16) -> [JoinToken.Address] {
+    static func localAddresses(port: UInt16) -> [JoinToken.Address] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0 else { return [] }
         defer { freeifaddrs(first) }
-        let gateways = defaultDevices()
+        let gateways = defaultRouteInterfaces()
         var found: [(rank: Int, address: IPAddress)] = []
         var next = first
         while let entry = next?.pointee {
@@ -54,7 +54,7 @@ enum HostEndpoints {
 
     /// Returns the interfaces that have an IPv4 default route. In /proc/net/route, the second column is the destination and the
     /// eighth is the mask.
-    private static func defaultDevices() -> Set<String> {
+    private static func defaultRouteInterfaces() -> Set<String> {
         let text = (try? FileContent.read("/proc/net/route", atMost: 1 << 20)) ?? []
         let rows = String(decoding: text, as: UTF8.self).split(separator: "\n").dropFirst()
             .map { $0.split(whereSeparator: \.isWhitespace) }

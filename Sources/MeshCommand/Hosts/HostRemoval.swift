@@ -56,39 +56,39 @@ struct HostRemoval {
 
     var hosts: [KnownHost] { managers.hosts }
     var roster: ManagerRoster { managers.roster }
-    private var staying: [KnownHost] { hosts.filter { $0.name != host.name } }
+    private var remainingHosts: [KnownHost] { hosts.filter { $0.name != host.name } }
 
     // MARK: Obtaining signing authority
 
     /// Ensures that this host can sign the removal. This host takes over as manager if the last manager is being removed.
-    mutating func prepare() throws(CommandError) {
+    mutating func obtainSigningAuthority() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
             if needsConfirmation, try !mustTakeOver() { return }
             hasTakenOver = true
         }
-        if hasTakenOver || !hasKey { try IssuerLink.send(.takeOver, paths) }
+        if hasTakenOver || !hasPolicyKey { try IssuerLink.send(.takeOver, paths) }
         try IssuerLink.send(.remove(host: host.name), paths)
         try DomainManagers.announceTrustBundle(paths)
         managers = try DomainManagers(paths) ?? managers
     }
 
-    private var hasKey: Bool { (try? PolicyKey.installed(paths)) != nil }
-    private var isOfManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
+    private var hasPolicyKey: Bool { (try? PolicyKey.installed(paths)) != nil }
+    private var isRemovingManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
     /// The managers that a takeover has to wait for, with the remaining time. The removed host is excluded if this host can revoke it.
-    private var waits: [(host: KnownHost, left: MonotonicTime.Duration)] {
-        managers.takeoverDelays(besides: hasKey ? [host.issuerKeyID] : [])
+    private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
+        managers.takeoverDelays(besides: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
     /// Whether this host takes over without having been a standby. Guests then can't follow, because no signature links this
     /// host's root to their tokens.
     var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
 
-    private var mayTakeOver: Bool { managers.isStandby && isOfManager && waits.isEmpty }
+    private var mayTakeOver: Bool { managers.isStandby && isRemovingManager && managersToWaitFor.isEmpty }
 
     private func mustTakeOver() throws(CommandError) -> Bool {
-        let waits = waits
+        let waits = managersToWaitFor
         if isForced {
             guard managers.files.bundle.isLocal else {
                 throw CommandError(
@@ -102,7 +102,7 @@ struct HostRemoval {
             }
             return true
         }
-        guard !hasKey, managers.isStandby, isOfManager, !waits.contains(where: \.host.isHere),
+        guard !hasPolicyKey, managers.isStandby, isRemovingManager, !waits.contains(where: \.host.isHere),
             let last = waits.max(by: { $0.left < $1.left })
         else { return false }
         throw CommandError(
@@ -114,7 +114,7 @@ struct HostRemoval {
     // MARK: Revoking keys and roots
 
     /// The key ids of the roots to retire: the removed host's own, and those that it admitted but that belong to no remaining host.
-    private var roots: [[UInt8]] {
+    private var rootsToRetire: [[UInt8]] {
         guard managers.isManager else { return [] }
         let roster = managers.roster
         var roots = (roster.managers + roster.standbys).filter { $0.host == host.name }.map(\.subject)
@@ -123,7 +123,7 @@ struct HostRemoval {
             let named = roster.statements.map(\.subject)
             roots += roster.founding.map(\.signingKey.keyID).filter { !named.contains($0) }
         }
-        var unclaimed = Set(staying.map(\.issuerKeyID))
+        var unclaimed = Set(remainingHosts.map(\.issuerKeyID))
         for statement in roster.managers + roster.standbys where !roots.contains(statement.subject) {
             if unclaimed.remove(statement.hostKeyID) == nil, roots.contains(statement.signer) {
                 roots.append(statement.subject)
@@ -137,33 +137,37 @@ struct HostRemoval {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
         // Use the founding roots if the first host is the only manager, because no statement names its root then.
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
-        return (roots + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : [])).filter(
-            roster.isActive)
+        return (rootsToRetire + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : []))
+            .filter(
+                roster.isActive)
     }
 
     /// The number of additional IDs that the statement retiring the root can list as still valid.
-    var roomToKeep: Int {
+    var keptIDCapacity: Int {
         // Reserve four entries, because a takeover adds up to four keys and statements.
         max(
-            0, Limits.managerKeptMaximum - stayingKeys.count - host.keyIDs.count - roster.statements.count - 4
+            0,
+            Limits.managerKeptMaximum - remainingHostKeys.count - host.keyIDs.count - roster.statements.count
+                - 4
         )
     }
 
-    private var stayingKeys: Set<[UInt8]> {
+    private var remainingHostKeys: Set<[UInt8]> {
         let own = [
             (try? OperatorKey.loadOrCreate(paths))?.certificate,
             (try? PolicyKey.installed(paths))?.certificate,
         ]
-        return Set(staying.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
+        return Set(
+            remainingHosts.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
     }
 
     /// The keys claimed by both the removed host and a remaining host. They aren't revoked.
-    var doubtfulKeys: [[UInt8]] { host.keyIDs.filter(stayingKeys.contains) }
+    var ambiguousKeys: [[UInt8]] { host.keyIDs.filter(remainingHostKeys.contains) }
 
     /// Returns the key ids that the policy must revoke.
     func revokedKeys() throws(CommandError) -> [[UInt8]] {
-        let roots = roots
-        let stayingKeys = stayingKeys
+        let roots = rootsToRetire
+        let stayingKeys = remainingHostKeys
         // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
         // policy key.
         let signers = try StoredPolicies.all(paths).map(\.certificate).filter {
@@ -179,8 +183,8 @@ struct HostRemoval {
 
     /// Signs again the deployment orders that depend on a revoked key, and returns the workloads for which this host couldn't do so.
     func signOrdersAgain(revoking revoked: [[UInt8]]) throws -> [String] {
-        let roots = roots
-        let stayingKeys = stayingKeys
+        let roots = rootsToRetire
+        let stayingKeys = remainingHostKeys
         let roster = managers.roster
         // Also sign again the deployment orders under previously removed roots where possible, because those roots are eventually
         // forgotten.
@@ -198,17 +202,18 @@ struct HostRemoval {
     /// the next policy yet must still verify their current one.
     ///
     /// - Returns: notes for the operator.
-    func endRoots(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError) -> [String] {
-        let roots = roots
+    func retireRoots(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError) -> [String]
+    {
+        let roots = rootsToRetire
         guard !roots.isEmpty else {
-            guard isOfManager else { return [] }
+            guard isRemovingManager else { return [] }
             return [
                 "its root is still trusted, because this host is not a manager: repeat this command "
                     + "on a manager"
             ]
         }
         let isManager = roots.contains(where: managers.roster.isActive)
-        let kept = isManager ? Array(stayingKeys) + revoked.dropFirst() + guests : []
+        let kept = isManager ? Array(remainingHostKeys) + revoked.dropFirst() + guests : []
         guard kept.count <= Limits.managerKeptMaximum else {
             return [
                 "its root is still trusted: the remaining hosts have more than "
@@ -219,10 +224,10 @@ struct HostRemoval {
         try DomainManagers.announceTrustBundle(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")
-        return ["its root is revoked, and the managers are \(names)", HostRemoval.startAtBoot(host.name)]
+        return ["its root is revoked, and the managers are \(names)", HostRemoval.rejoinAdvice(host.name)]
     }
 
-    static func startAtBoot(_ name: String) -> String {
+    static func rejoinAdvice(_ name: String) -> String {
         "if \(name) is still running, it can rejoin with a new join token: run mesh invite --managers "
             + "here, then mesh join --leave there"
     }
@@ -230,7 +235,7 @@ struct HostRemoval {
     /// The notes to print after a takeover, including the command that confirms it on the other hosts.
     var takeoverNotes: [String] {
         guard hasTakenOver, let takeover = managers.takeover else { return [] }
-        let others = staying.filter { !$0.isOwn }.map(\.name)
+        let others = remainingHosts.filter { !$0.isOwn }.map(\.name)
         let done = "this host has taken over, and is a manager now"
         guard !others.isEmpty, needsConfirmation else { return [done] }
         return [

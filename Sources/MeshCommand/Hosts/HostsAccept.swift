@@ -25,7 +25,7 @@ struct HostsAccept: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let name = name.lowercased()
         let code = code.lowercased()
         let paths = options.directories.paths

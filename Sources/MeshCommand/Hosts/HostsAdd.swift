@@ -54,7 +54,7 @@ struct HostsAdd: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let hosts: [SSHHost] = try machines.map { try SSHHost($0) }
         // Use a short directory path, because the length of ssh's control socket path is limited.
         var template: [CChar] = Array("/tmp/mesh-add.XXXXXX".utf8CString)
@@ -65,9 +65,9 @@ struct HostsAdd: Command {
         var added: [JSON] = []
         for host in hosts {
             let machine = NewMachine(host, sharing: scratch + "/ssh", isQuiet: options.json)
-            defer { machine.hangUp() }
+            defer { machine.closeConnection() }
             try machine.install(&release)
-            let joined: String = try machine.membership(options.directories.paths) ?? join(machine)
+            let joined: String = try machine.hostNameInDomain(options.directories.paths) ?? join(machine)
             try awaitHeartbeat(of: joined)
             machine.report("joined as host \(joined)")
             added.append(.object(["machine": .text(host.name), "host": .text(joined)]))
@@ -81,7 +81,7 @@ struct HostsAdd: Command {
         ).issue()
         Notices.send(invitation.warning)
         try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
-        guard let joined = try machine.membership(options.directories.paths) else {
+        guard let joined = try machine.hostNameInDomain(options.directories.paths) else {
             throw CommandError("\(machine.name) hasn't joined", fix: "run this command again")
         }
         return joined
@@ -106,13 +106,13 @@ struct HostsAdd: Command {
     /// The hidden subcommand that makes a machine report whether it is in a given domain, and start participating if so.
     static let memberSubcommand = "take-part-in"
 
-    static func answerAsMember(of domain: String) throws {
+    static func reportMembership(of domain: String) throws {
         let directories = try DirectoryOptions.parse([])
         guard let files = try TrustFiles(directories.paths), files.bundle.id.description == domain,
             HostMembership.invalidIssuer(files) == nil, let name = ImageHost.ownName(directories.paths)
         else { return }
         _ = try RunningNode(directories.value)
-        DomainPart.takeAgain(directories)
+        DomainParticipation.startParticipating(directories)
         try StandardOutput.write(Array("host=\(name)\n".utf8))
     }
 }

@@ -37,11 +37,12 @@ struct HostsBackup: Command {
         "./volumes/.snapshots/own-*/worker",
     ]
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let label = try HostsBackup.label(paths)
         let draft = "\(file).\(getpid())"
-        let sealed = try SealedFile(creating: draft, passphrase: try passphrase.read(isNew: true))
+        let sealed = try PassphraseEncryptedFile(
+            creating: draft, passphrase: try passphrase.read(isNew: true))
         defer { unlink(draft) }
         try sealed.write(label.encoded())
         let groups = HostsBackup.volumesInUse(paths)
@@ -51,14 +52,17 @@ struct HostsBackup: Command {
         }.map {
             Table.sanitized("mesh: the backup omits \($0.qualifiedName), which is a broken link") + "\n"
         }
-        if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
+        if try appendArchive(tarArguments(paths, besides: groups.flatMap { $0 }), into: sealed).contains(
+            "./volumes/")
+        {
             doubts.append("files in volumes changed during the backup")
         }
         // Append each group of in-use volumes as a separate tar archive after the first.
         for volumes in groups {
             let moment = PointInTimeVolumes(of: volumes, paths)
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
-            try pack([location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
+            try appendArchive(
+                [location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
             if let doubt = moment.doubt {
                 doubts.append("a database may not start from \(volumes[0].qualifiedName): \(doubt)")
             }
@@ -96,7 +100,7 @@ struct HostsBackup: Command {
 
     /// Runs tar with these arguments, and writes its output to the encrypted file. Returns tar's error output.
     @discardableResult
-    private func pack(_ words: [String], into sealed: SealedFile) throws -> String {
+    private func appendArchive(_ words: [String], into sealed: PassphraseEncryptedFile) throws -> String {
         let run = try UserNamespaceRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
             through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
@@ -116,7 +120,7 @@ struct HostsBackup: Command {
         return run.errorOutput
     }
 
-    private func words(_ paths: MeshPaths, besides volumes: [ManagedVolume]) -> [String] {
+    private func tarArguments(_ paths: MeshPaths, besides volumes: [ManagedVolume]) -> [String] {
         // Exclude open invitations, which stay with the original host.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =

@@ -46,7 +46,7 @@ struct HostsList: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
             throw CommandError(
@@ -63,7 +63,9 @@ struct HostsList: Command {
         if options.json { return CommandOutput(text: "\(report.json)\n") }
         let hosts: [KnownHost] = report.hosts
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }
-        let internet = isMissing ? ReachChecks.status(options.directories.paths)?.internet?.line ?? "" : ""
+        let internet =
+            isMissing
+            ? ReachabilityChecks.nodeStatus(options.directories.paths)?.internet?.summaryLine ?? "" : ""
         let clocks = ClockChecks.findings(hosts, options.directories.paths).map { "\($0.text); \($0.fix)\n" }
             .joined()
         guard !hosts.isEmpty else {
@@ -93,7 +95,7 @@ struct HostsPromote: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var name: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let name = name.lowercased()
         let paths = options.directories.paths
         let managers: DomainManagers? = try DomainManagers.requireManager(paths)

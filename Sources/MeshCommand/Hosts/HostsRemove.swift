@@ -49,19 +49,19 @@ struct HostsRemove: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         var removal = try HostRemoval(name, paths, isForced: takeOver)
         let host = removal.host
         let place = options.directories.arguments
         var guests = try GuestRemoval(removal, keeps: keepGuests, paths)
         try guests.confirm(isConfirmed: yes)
-        try removal.prepare()
+        try removal.obtainSigningAuthority()
         // Verify that this host has a policy key before changing anything.
         _ = try PolicyKey.installed(paths)
         let ending = try removal.revokedKeys()
-        let doubtful = removal.doubtfulKeys
-        SignatureRenewal.listen(options.directories)
+        let doubtful = removal.ambiguousKeys
+        SignatureRenewal.fetchDomainOrders(options.directories)
         let exposed = ExposedSecrets.note(of: host, in: paths)
         let left = try removal.signOrdersAgain(revoking: ending)
         let words =
@@ -89,16 +89,16 @@ struct HostsRemove: Command {
         if !removal.managerRoots.isEmpty {
             for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
         }
-        var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
+        var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).makeOutput()
         guests.awaitRenewals()
-        let ended: [String] = try removal.endRoots(
-            revoking: ending, keeping: guests.keptIDs(room: removal.roomToKeep))
+        let ended: [String] = try removal.retireRoots(
+            revoking: ending, keeping: guests.keptIDs(room: removal.keptIDCapacity))
         signal(SIGINT, SIG_DFL)
         let notes: String = try (ended + guests.notes() + removal.takeoverNotes).map {
             Table.sanitized($0) + "\n"
         }.joined()
         answer.warning += HostsRemove.notes(
-            left, doubtful + (try SignatureRenewal.strangeKeys(paths, besides: removal.hosts)))
+            left, doubtful + (try SignatureRenewal.unattributedKeys(paths, besides: removal.hosts)))
         answer.warning += exposed + failure
         let (work, areRunning) = LostHostFailover.startServicesAfterRemoval(
             of: host.name, services: services, paths)

@@ -31,12 +31,12 @@ struct HostsRestore: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let sealed = try SealedFile(reading: file) { () throws(CommandError) in
+        let sealed = try PassphraseEncryptedFile(reading: file) { () throws(CommandError) in
             try passphrase.read(isNew: false)
         }
-        guard let first = sealed.next() else {
+        guard let first = sealed.readChunk() else {
             throw CommandError(
                 "cannot decrypt \(file) with this passphrase",
                 fix: "try again; if the passphrase is correct, the file is damaged")
@@ -44,18 +44,18 @@ struct HostsRestore: Command {
         guard let label = try? HostBackupHeader(canonical: first) else {
             throw CommandError("\(file) was written by a later version", fix: "install that version of mesh")
         }
-        try refuse(label, paths)
+        try checkPreconditions(label, paths)
         let draft = paths.state + "/.restoring"
         defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
-        try HostsRestore.noteRestoration(after: label, paths)
+        try HostsRestore.recordRestoration(after: label, paths)
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
         // Connect to the runner before starting the node, because the first runner to start moves this user's node.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
-        DomainPart.takeAgain(options.directories)
+        DomainParticipation.startParticipating(options.directories)
         let node = try RunningNode(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.waitForNeighbour(within: 10)
@@ -64,7 +64,7 @@ struct HostsRestore: Command {
         return report(label, notes, isLinked: isLinked)
     }
 
-    private func refuse(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
+    private func checkPreconditions(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
         guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
             !DomainHosts.canJoinDeployments(paths)
         else {
@@ -88,7 +88,7 @@ struct HostsRestore: Command {
             fix: "shut it down first, or add this machine as a new host: mesh invite")
     }
 
-    private func unpack(_ sealed: SealedFile, into draft: String) throws(CommandError) {
+    private func unpack(_ sealed: PassphraseEncryptedFile, into draft: String) throws(CommandError) {
         if FileStatus(draft) != nil { _ = try UserNamespaceRun.removeTrees([draft]) }
         try KeyFiles.makeDirectory(options.directories.paths.state)
         try KeyFiles.makeDirectory(draft)
@@ -97,7 +97,7 @@ struct HostsRestore: Command {
                 --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
             """
         let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
-            while let piece = sealed.next() {
+            while let piece = sealed.readChunk() {
                 // Stop silently if tar has exited, because tar reports the error itself.
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
             }
@@ -119,7 +119,7 @@ struct HostsRestore: Command {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard Durable.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
-        DomainChange.endNode(paths)
+        DomainChange.stopNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
         let names = FileBytes.names(in: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
@@ -129,13 +129,13 @@ struct HostsRestore: Command {
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
         // Stop the node again, because if the system has restarted it in the meantime, it has read the old files.
-        DomainChange.endNode(paths)
+        DomainChange.stopNode(paths)
         return FileStatus(aside) == nil ? nil : aside
     }
 
     /// Records a signed restoration time that is later than the backup and any earlier restoration in it, regardless of this
     /// machine's clock.
-    private static func noteRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
+    private static func recordRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {
         let issuer = SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile))
@@ -151,19 +151,20 @@ struct HostsRestore: Command {
     {
         guard !label.nodeFile.isEmpty else { return [] }
         let file = paths.nodeConfigurationFile
-        try NodeFile.write(label.nodeFile, to: file)
-        let old = try NodeFile.configuration(file)
+        try NodeConfigFile.write(label.nodeFile, to: file)
+        let old = try NodeConfigFile.configuration(file)
         var new = old
         new.listen = []
         for text in old.listen {
             guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { continue }
             let isKept = ["::", "0.0.0.0", "::1"].contains(host) || host.hasPrefix("127.")
-            let next = isKept ? text : (try? ListeningPort.free(port)) ?? text
+            let next = isKept ? text : (try? ListeningPort.listenAddress(port)) ?? text
             if !new.listen.contains(next) { new.listen.append(next) }
         }
         if new != old {
-            let text = NodeFile.changed(String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
-            try NodeFile.write(Array(text.utf8), to: file)
+            let text = NodeConfigFile.editedText(
+                String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
+            try NodeConfigFile.write(Array(text.utf8), to: file)
         }
         return old.advertise.isEmpty ? [] : ["check that advertise in \(file) is correct for this machine"]
     }

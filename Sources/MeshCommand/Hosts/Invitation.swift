@@ -43,7 +43,7 @@ struct Invitation {
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)
         let named = try addresses.map { (text) throws(CommandError) in
-            try HostEndpoints.read(text, port: port ?? listening.port)
+            try HostEndpoints.parse(text, port: port ?? listening.port)
         }
         try listening.write()
         let node = try RunningNode(directories)
@@ -51,19 +51,19 @@ struct Invitation {
         if isForGuests, let dismissal = HostMembership.dismissal(paths) {
             throw CommandError(dismissal.problemDescription, fix: dismissal.fix)
         }
-        let secret = try Invitation.secret()
+        let secret = try Invitation.generateSecret()
         let proof: [UInt8] = SHA256.hash(secret.proof)
         let order: HostAdminRequest =
             isForGuests
             ? .inviteGuests(proof: proof, names: patterns, for: life)
             : .invite(proof: proof, names: patterns, for: life, hosts: hosts, manages: managers)
-        let places = named.isEmpty ? HostEndpoints.own(port: listening.port) : named
+        let places = named.isEmpty ? HostEndpoints.localAddresses(port: listening.port) : named
         guard !places.isEmpty else {
             throw CommandError(
                 "this host has no address that other hosts can reach",
                 fix: "connect it to a network, or specify an address with --address")
         }
-        let bundle = try Invitation.open(order, paths)
+        let bundle = try Invitation.register(order, paths)
         if isForGuests {
             let invitation = GuestInvitation(names: patterns, life: life, paths: paths, isJSON: isJSON)
             return try invitation.issue(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
@@ -72,7 +72,7 @@ struct Invitation {
         let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
         if !patterns.isEmpty {
-            answer.warning += OwnWork.shareAfterInvitation(directories).map {
+            answer.warning += HostWorkloadSharing.shareAfterInvitation(directories).map {
                 Table.sanitized($0) + "\n"
             }
             .joined()
@@ -82,7 +82,7 @@ struct Invitation {
 
     /// Registers the invitation with the issuer. Returns the trust bundle that the issuer will give to joining hosts, whose hash
     /// goes into the join token.
-    private static func open(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
+    private static func register(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
         -> TrustBundle
     {
         var before = try TrustFiles(paths)?.bundle
@@ -98,7 +98,7 @@ struct Invitation {
     }
 
     /// Describes what invited hosts may do besides running programs.
-    private func rights(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
+    private func rightsDescription(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
         guard patterns.contains(.everything) else { return "" }
         let room = Limits.managersByInvitation - max(bundle.roster.managers.count, 1)
         guard managers, room > 0 else { return Invitation.mayOperate }
@@ -131,7 +131,7 @@ struct Invitation {
         return CommandOutput(
             text: """
                 \(subject) may join \(bundle.trustDomain) with this token until \(end).
-                \(each) may run \(mayRun).\(rights(bundle, patterns))
+                \(each) may run \(mayRun).\(rightsDescription(bundle, patterns))
                 \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
                 \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")On the new host, run mesh \
                 join with this token:
@@ -144,7 +144,7 @@ struct Invitation {
     private static let mayOperate =
         "\nIt may also operate the domain: deploy, lock and remove hosts, even if this host is lost."
 
-    private static func secret() throws(CommandError) -> InvitationSecret {
+    private static func generateSecret() throws(CommandError) -> InvitationSecret {
         let bytes = try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
         return InvitationSecret(bytes)!
     }

@@ -98,10 +98,10 @@ struct Invite: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         if list { return try GuestTokens(options).list() }
         if let token { return try GuestTokens(options).cancel(token) }
-        if cancel { return try takeBack() }
+        if cancel { return try cancelJoinTokens() }
         return try Invitation(
             names: names, addresses: addresses, port: port, hosts: hosts, managers: managers,
             isForGuests: guests, ttl: ttl ?? (guests ? "365d" : "10m"),
@@ -109,7 +109,7 @@ struct Invite: Command {
         ).issue()
     }
 
-    private func takeBack() throws -> CommandOutput {
+    private func cancelJoinTokens() throws -> CommandOutput {
         _ = try RunningNode(options.directories.value)
         let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
         try IssuerLink.send(.endInvitations, options.directories.paths)

@@ -66,7 +66,7 @@ struct Join: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         if let file { return try joinAsGuest(GuestTokenFile.read(file)) }
         let (code, text) = try JoinTokenInput.read(words)
         if code.isForGuests { return try joinAsGuest([GuestToken(code, line: text)]) }
@@ -75,10 +75,10 @@ struct Join: Command {
             return try renew(former, of: current.bundle, by: code)
         }
         // Stop mesh's internal workloads for the current domain. They are started again in the new one.
-        if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.directories) }
-        var work = try JoiningWork(options.directories)
+        if leave || !code.isOfSameDomain(current) { try DomainParticipation.leave(options.directories) }
+        var work = try JoinWorkloadMigration(options.directories)
         let answer = Result { try join(code, current, &work) }
-        DomainPart.takeAgain(options.directories)
+        DomainParticipation.startParticipating(options.directories)
         StandardError.write(work.resume(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
     }
@@ -112,11 +112,11 @@ struct Join: Command {
         return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 
-    private func join(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoiningWork) throws
+    private func join(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoinWorkloadMigration) throws
         -> CommandOutput
     {
         let paths = options.directories.paths
-        try refuse(code, current, but: work.managed, paths)
+        try checkPreconditions(code, current, but: work.managed, paths)
         let listening = try ListeningPort(paths, desired: port)
 
         try KeyFiles.makeDirectory(paths.state)
@@ -128,15 +128,15 @@ struct Join: Command {
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
-        let (grant, inviter, isInvited) = try call.admission(by: code, of: key.publicKey)
+        let (grant, inviter, isInvited) = try call.validatedAdmission(by: code, of: key.publicKey)
 
         try work.stop()
         var kept = StateMigration(paths)
         try kept.export()
-        DomainChange.endNode(paths)
+        DomainChange.stopNode(paths)
         let aside = try DomainChange.moveAside(paths, current)
         try DomainChange.write(grant, secret, paths)
-        try kept.moveIn(options.directories)
+        try kept.importStates(options.directories)
         try listening.write(seeds: [call.address.description])
         let node = try RunningNode(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
@@ -145,7 +145,7 @@ struct Join: Command {
         // Wait longer if the inviter has promised the manager role, because it will then sign the keys. Another inviter may never
         // do so.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
-        let operates: Bool = mayOperate && Join.hasKeys(paths, within: seconds)
+        let operates: Bool = mayOperate && Join.waitForKeys(paths, within: seconds)
         let manages =
             operates && isInvited
             && DomainManagers.wait(paths, seconds: seconds) { roster in
@@ -176,7 +176,7 @@ struct Join: Command {
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: name, issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key, former: former)
-        let (grant, inviter, _) = try call.admission(by: code, of: key.publicKey)
+        let (grant, inviter, _) = try call.validatedAdmission(by: code, of: key.publicKey)
         // Verify that the identity is unchanged, because an inviter on release 0.2.0 treats a renewal as a new host's request.
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
@@ -186,21 +186,22 @@ struct Join: Command {
         }
         try DomainChange.write(grant, secret, paths)
         try listening.write(seeds: [call.address.description])
-        DomainChange.endNode(paths)
+        DomainChange.stopNode(paths)
         let node = try RunningNode(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
-        try DomainPart.resume(options.directories)
+        try DomainParticipation.resume(options.directories)
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
             aside: nil, states: StateMigration(paths), isLinked: isLinked, isReachable: isReachable,
-            operates: isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4),
+            operates: isLinked && grant.issuer.names.contains(.everything)
+                && Join.waitForKeys(paths, within: 4),
             manages: false, unit: NodeUnit(paths), isRenewal: true)
         return options.json ? outcome.json : outcome.text
     }
 
     /// Performs the checks that are possible before connecting to the inviter.
-    private func refuse(
+    private func checkPreconditions(
         _ code: JoinToken, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
     ) throws(CommandError) {
         guard let current else { return }
@@ -232,7 +233,7 @@ struct Join: Command {
 
     /// Waits for this host's operator and policy keys, and returns whether they arrived. The node gets them signed by the host
     /// that has the root, unless that host runs an earlier release.
-    private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
+    private static func waitForKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if (try? OperatorKey.loadOrCreate(paths)) != nil, (try? PolicyKey.installed(paths)) != nil {

@@ -31,7 +31,7 @@ struct JoinCall {
     }
 
     /// Validates and returns the inviter's grant. Throws unless it admits `key` to the domain that the token names.
-    func admission(by code: JoinToken, of key: SigningPublicKey) throws(CommandError) -> (
+    func validatedAdmission(by code: JoinToken, of key: SigningPublicKey) throws(CommandError) -> (
         grant: TrustGrant, inviter: String, manages: Bool
     ) {
         switch answer {

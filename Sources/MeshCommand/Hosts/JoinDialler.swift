@@ -24,13 +24,13 @@ struct JoinDialler {
     private enum State: Equatable {
         case connecting
         case talking
-        case over(Outcome)
+        case over(FailureReason)
     }
 
     /// The reason why a connection attempt failed, ordered from furthest to closest to success.
-    private enum Outcome: Int, Comparable {
+    private enum FailureReason: Int, Comparable {
         case unknownName, unreachable, silent, refused, strange
-        static func < (left: Outcome, right: Outcome) -> Bool { left.rawValue < right.rawValue }
+        static func < (left: FailureReason, right: FailureReason) -> Bool { left.rawValue < right.rawValue }
     }
 
     private final class Attempt {
@@ -61,7 +61,7 @@ struct JoinDialler {
             state == .connecting && now - startedAt < 5_000 || state == .talking && now - startedAt < 20_000
         }
 
-        static func outcome(_ code: Int32) -> Outcome { code == ECONNREFUSED ? .refused : .unreachable }
+        static func outcome(_ code: Int32) -> FailureReason { code == ECONNREFUSED ? .refused : .unreachable }
     }
 
     private var waiting: ArraySlice<Target>
@@ -157,7 +157,7 @@ struct JoinDialler {
 
     /// Explains why no address has answered.
     func failure(isForGuests: Bool) -> CommandError {
-        let outcomes = attempts.map { attempt -> (Outcome, Attempt) in
+        let outcomes = attempts.map { attempt -> (FailureReason, Attempt) in
             if case .over(let outcome) = attempt.state { return (outcome, attempt) }
             return (.silent, attempt)
         }

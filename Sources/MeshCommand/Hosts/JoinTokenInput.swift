@@ -31,7 +31,9 @@ enum JoinTokenInput {
                     case .empty, .incomplete: true
                     default: false
                     }
-                guard isUnfinished, let more = more(isBegun: !words.isEmpty) else { throw failure(error) }
+                guard isUnfinished, let more = readMoreInput(isBegun: !words.isEmpty) else {
+                    throw failure(error)
+                }
                 text += more
             }
         }
@@ -39,7 +41,7 @@ enum JoinTokenInput {
 
     /// Reads more text from standard input. Returns nil at end of input, or if the token began on the command line and no input
     /// is pending.
-    private static func more(isBegun: Bool) -> String? {
+    private static func readMoreInput(isBegun: Bool) -> String? {
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
             return nil
         }

@@ -17,7 +17,7 @@ struct ListeningPort {
     /// - Parameter desired: the port to use if the config file has none, or nil for the first free port.
     init(_ paths: MeshPaths, desired: UInt16?) throws(CommandError) {
         file = paths.nodeConfigurationFile
-        let configuration = try NodeFile.configuration(file)
+        let configuration = try NodeConfigFile.configuration(file)
         let ports = configuration.listen.compactMap { (text: String) -> UInt16? in
             guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { return nil }
             return host.hasPrefix("127.") || host == "::1" ? nil : port
@@ -28,20 +28,20 @@ struct ListeningPort {
             return
         }
         port = desired ?? ListeningPort.firstFree
-        listen = try ListeningPort.free(port)
+        listen = try ListeningPort.listenAddress(port)
     }
 
     /// The default port, or the next free one, because each user of a machine may run a separate mesh.
     private static var firstFree: UInt16 {
         let usual = JoinToken.Address.usualPort
-        return (usual..<usual + 100).first { (try? free($0)) != nil } ?? usual
+        return (usual..<usual + 100).first { (try? listenAddress($0)) != nil } ?? usual
     }
 
     /// Checks that `port` can be bound, and returns its wildcard listen address: dual-stack, or IPv4 only if the kernel lacks IPv6.
-    static func free(_ port: UInt16) throws(CommandError) -> String {
+    static func listenAddress(_ port: UInt16) throws(CommandError) -> String {
         var code: Int32 = 0
         for (address, text) in [(IPAddress(high: 0, low: 0), "[::]"), (IPAddress(v4: 0), "0.0.0.0")] {
-            code = bindable(Endpoint(address, port))
+            code = tryBind(Endpoint(address, port))
             if code == 0 { return "\(text):\(port)" }
             if code == EADDRINUSE || code == EACCES { break }
         }
@@ -54,7 +54,7 @@ struct ListeningPort {
                 : "cannot listen on port \(port)/tcp of this host: \(errorText(code))", fix: fix)
     }
 
-    private static func bindable(_ endpoint: Endpoint) -> Int32 {
+    private static func tryBind(_ endpoint: Endpoint) -> Int32 {
         let socket = Socket.bound(to: endpoint, isBlocking: true) { Socket.set(.reuseAddress, on: $0) }
         guard let socket else { return errno }
         close(socket)
@@ -62,6 +62,6 @@ struct ListeningPort {
     }
 
     func write(seeds: [String] = []) throws(CommandError) {
-        try NodeFile.add(listen: listen.map { [$0] } ?? [], seeds: seeds, to: file)
+        try NodeConfigFile.add(listen: listen.map { [$0] } ?? [], seeds: seeds, to: file)
     }
 }

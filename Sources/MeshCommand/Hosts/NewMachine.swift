@@ -38,7 +38,7 @@ struct NewMachine {
         ]
     }
 
-    func hangUp() { _ = try? ToolRun.run(host.words(options: ["-O", "exit"])) }
+    func closeConnection() { _ = try? ToolRun.run(host.commandLine(options: ["-O", "exit"])) }
 
     func report(_ step: String) {
         if !isQuiet { try? StandardOutput.write(Array((Table.sanitized("\(name): \(step)") + "\n").utf8)) }
@@ -51,7 +51,7 @@ struct NewMachine {
         -> [String: String]
     {
         let run: ToolRun = try ToolRun.run(
-            host.words("\(NewMachine.prelude); \(script)", arguments), through: input)
+            host.commandLine("\(NewMachine.prelude); \(script)", arguments), through: input)
         guard run.hasSucceeded else {
             Notices.send(
                 Table.sanitizedLines(run.errorOutput.filter { $0 != "\r" }.replacing("\r\n", with: "\n")))
@@ -110,14 +110,14 @@ struct NewMachine {
             """
         let options: [String] = asks ? ["-t", "-o", "LogLevel=ERROR"] : ["-T", "-n"]
         let status: Int32 =
-            ChildProcess(host.words(script, [steps, parcel], options: options)).run() ?? -1
+            ChildProcess(host.commandLine(script, [steps, parcel], options: options)).run() ?? -1
         guard status == 0 else { throw failure(of: "the installation", status) }
     }
 
     // MARK: Joining
 
     /// Returns the machine's host name in this host's domain, or nil if it isn't in this domain.
-    func membership(_ paths: MeshPaths) throws -> String? {
+    func hostNameInDomain(_ paths: MeshPaths) throws -> String? {
         guard let domain = try TrustFiles(paths)?.bundle.id else { return nil }
         return try run(
             "the domain membership check", "flock lock true; cd; mesh \(HostsAdd.memberSubcommand) \"$1\"",

@@ -11,14 +11,14 @@ import SystemIO
 import Workloads
 
 struct StateMigration {
-    private struct Kept {
+    private struct ExportedState {
         let workload: WorkloadName
         let file: String
     }
 
     private let paths: MeshPaths
     private let directory: String
-    private var kept: [Kept] = []
+    private var kept: [ExportedState] = []
     /// Messages to show to the user.
     private(set) var notes: [String] = []
 
@@ -39,41 +39,41 @@ struct StateMigration {
                 }
                 guard !slots.isEmpty else { continue }
                 guard slots.count == 1 else {
-                    tell(workload, "has \(slots.count) replicas here")
+                    noteFailure(workload, "has \(slots.count) replicas here")
                     continue
                 }
                 try KeyFiles.makeDirectory(directory)
                 let file = "\(directory)/\(namespace).\(name).export"
                 do {
                     let slot = "\(paths.stateDataDirectory(workload))/\(slots[0])"
-                    _ = try (StateExportCommand.parse([slot, file])).answer()
-                    kept.append(Kept(workload: workload, file: file))
-                } catch { tell(workload, "can't be exported: \(error)") }
+                    _ = try (StateExportCommand.parse([slot, file])).makeOutput()
+                    kept.append(ExportedState(workload: workload, file: file))
+                } catch { noteFailure(workload, "can't be exported: \(error)") }
             }
         }
     }
 
     /// Moves the old replicas aside, and creates new ones from the exported files. Call this once the host is in the new domain.
-    mutating func moveIn(_ directories: DirectoryOptions) throws(CommandError) {
+    mutating func importStates(_ directories: DirectoryOptions) throws(CommandError) {
         for state in kept {
             let old = paths.stateDataDirectory(state.workload)
             let aside = "\(directory)/\(state.workload.namespace).\(state.workload.name)"
             guard Durable.rename(old, to: aside) else {
-                tell(state.workload, "can't be moved: \(errorText(errno))")
+                noteFailure(state.workload, "can't be moved: \(errorText(errno))")
                 continue
             }
             do {
                 let words = [state.workload.description, state.file, "--adopt"] + directories.arguments
-                _ = try (StateImportCommand.parse(words)).answer()
+                _ = try (StateImportCommand.parse(words)).makeOutput()
                 notes.append("the state of \(state.workload) was migrated; the original is in \(aside)")
             } catch {
                 _ = Durable.rename(aside, to: old)
-                tell(state.workload, "can't be imported: \(error)")
+                noteFailure(state.workload, "can't be imported: \(error)")
             }
         }
     }
 
-    private mutating func tell(_ workload: WorkloadName, _ why: String) {
+    private mutating func noteFailure(_ workload: WorkloadName, _ why: String) {
         notes.append(
             "the state of \(workload) \(why). To migrate it manually, run mesh state export "
                 + "\(paths.stateDataDirectory(workload))/slot-0 FILE, move that directory away, and run "

@@ -19,10 +19,10 @@ struct IdentityRenew: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let instances = try Instance.named(workload, in: options.directories.paths)
-        var outcomes = Outcomes(json: options.json)
-        for (instance, result) in zip(instances, RenewalOrder.give(instances)) {
+        var outcomes = InstanceOutcomes(json: options.json)
+        for (instance, result) in zip(instances, CertificateRenewalRequest.send(instances)) {
             switch result {
             case .success(let report):
                 let end = report["valid_until"].text ?? "?"
@@ -32,10 +32,10 @@ struct IdentityRenew: Command {
                         "certificate renewed, valid until \(end)", json: "renewed, valid until \(end)"),
                     ["serial": report["serial"], "valid_until": .text(end), "bundle": report["bundle"]])
             case .failure(let failure):
-                outcomes.fail(
+                outcomes.addFailure(
                     instance, failure.text, fix: "the old certificate is still in use; see mesh check")
             }
         }
-        return outcomes.answer
+        return outcomes.commandOutput
     }
 }

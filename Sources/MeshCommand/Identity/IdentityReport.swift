@@ -15,7 +15,7 @@ struct IdentityReport {
     let report: Result<JSON, IdentityFailure>
 
     /// Requests the reports of all instances in parallel.
-    static func ask(_ instances: [Instance]) -> [IdentityReport] {
+    static func fetch(_ instances: [Instance]) -> [IdentityReport] {
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/identity")) })
         return zip(instances, answers).map { instance, answer in
             IdentityReport(instance: instance, report: read(answer))
@@ -34,13 +34,13 @@ struct IdentityReport {
 }
 
 /// Requests sidecars to renew their certificates immediately.
-enum RenewalOrder {
+enum CertificateRenewalRequest {
     /// The time that a sidecar and its issuer get for a renewal, in milliseconds.
     static let timeout = 5_000
 
     /// Requests a renewal from each instance, and waits for it. Returns each instance's new report or failure, in the order of
     /// `instances`.
-    static func give(_ instances: [Instance]) -> [Result<JSON, IdentityFailure>] {
+    static func send(_ instances: [Instance]) -> [Result<JSON, IdentityFailure>] {
         let orders = AdminClient.send(instances.map { ($0.socket, .post("/renew")) }).map(IdentityReport.read)
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
             if case .failure(let failure) = order { .failure(failure) } else { nil }
@@ -49,10 +49,10 @@ enum RenewalOrder {
         while true {
             let open = results.indices.filter { results[$0] == nil }
             if open.isEmpty { break }
-            let reports = IdentityReport.ask(open.map { instances[$0] })
+            let reports = IdentityReport.fetch(open.map { instances[$0] })
             for (index, report) in zip(open, reports) {
                 guard let before = try? orders[index].get() else { continue }
-                results[index] = judge(report.report, since: before)
+                results[index] = renewalResult(report.report, since: before)
             }
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { break }
             usleep(5_000)
@@ -61,7 +61,7 @@ enum RenewalOrder {
     }
 
     /// Returns the result of a renewal by comparing the current report with the earlier one, or nil while the renewal is pending.
-    private static func judge(
+    private static func renewalResult(
         _ report: Result<JSON, IdentityFailure>, since before: JSON
     ) -> Result<JSON, IdentityFailure>? {
         guard case .success(let now) = report else { return report }

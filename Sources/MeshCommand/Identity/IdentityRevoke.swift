@@ -40,7 +40,7 @@ struct IdentityRevoke: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let running = try Instance.all(in: paths)
         let guests: [GuestInstance] = GuestInstance.all(in: paths)
@@ -56,7 +56,7 @@ struct IdentityRevoke: Command {
                         text, running, guests: guests, TrustFiles.trustDomainName(paths)),
                     reason: reason))
         }
-        if !evenIfUnknown { try refuseUnknown(revocations.map(\.subject), KnownNames(paths, running)) }
+        if !evenIfUnknown { try rejectUnknownNames(revocations.map(\.subject), KnownNames(paths, running)) }
         var draft = try PolicyDraft(following: paths)
         for revocation in revocations
         where !draft.document.revocations.contains(where: { $0.subject == revocation.subject }) {
@@ -67,11 +67,11 @@ struct IdentityRevoke: Command {
         return rollout.answer("revoked \(names)", notes: draft.notes, json: options.json)
     }
 
-    private func refuseUnknown(
+    private func rejectUnknownNames(
         _ revoked: [PolicyRevocation.Subject], _ known: KnownNames
     ) throws(CommandError) {
         for (text, subject) in zip(subjects, revoked) {
-            guard case .identity(let name) = subject, !known.has(name) else { continue }
+            guard case .identity(let name) = subject, !known.contains(name) else { continue }
             throw CommandError(
                 "the name \(name) is unknown on this host, so nothing is revoked",
                 fix: (known.suggestion(for: text) ?? "if it runs on another host,")

@@ -21,10 +21,10 @@ struct IdentityShow: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let instances = try workload.map { try Instance.named($0, in: paths) } ?? Instance.all(in: paths)
-        let identities = IdentityReport.ask(instances)
+        let identities = IdentityReport.fetch(instances)
         let failures = identities.compactMap { identity -> String? in
             guard case .failure(let failure) = identity.report else { return nil }
             return "mesh: \(identity.instance.workload) (\(identity.instance.label)) \(failure.text);"
@@ -42,7 +42,7 @@ struct IdentityShow: Command {
         }
         let text =
             workload == nil
-            ? IdentityShow.table(known) : known.map { IdentityShow.facts($1) }.joined(separator: "\n")
+            ? IdentityShow.table(known) : known.map { IdentityShow.detailsText($1) }.joined(separator: "\n")
         return CommandOutput(text: text, exitCode: exitCode, warning: failures.joined())
     }
 
@@ -61,7 +61,7 @@ struct IdentityShow: Command {
         return table.text
     }
 
-    private static func facts(_ report: JSON) -> String {
+    private static func detailsText(_ report: JSON) -> String {
         var facts = Table(["", ""])
         func add(_ name: String, _ value: String?) { if let value { facts.add([name, value]) } }
         add("identity", report["identity"].text)

@@ -40,7 +40,7 @@ struct ImageOutcomes {
         members.append(image.json)
     }
 
-    mutating func fail(_ name: String, _ failure: CommandError) {
+    mutating func addFailure(_ name: String, _ failure: CommandError) {
         failures.append("mesh: \(failure)\n")
         members.append(
             .object(["name": .text(name), "error": .text(failure.what), "fix": .text(failure.fix)]))

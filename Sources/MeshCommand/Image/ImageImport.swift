@@ -17,7 +17,7 @@ struct ImageImport: Command {
     @Argument(help: "Import the image under this name.") var name: String?
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let wanted = try name.map(ImageArgument.name)
         let store = ImageStore(paths: options.directories.paths)
         let saved = try SavedImages(path, store)
@@ -37,7 +37,7 @@ struct ImageImport: Command {
                 }
                 let image = try store.bring(saved.source, as: name)
                 outcomes.add(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
-            } catch { outcomes.fail(path, error) }
+            } catch { outcomes.addFailure(path, error) }
         }
         try store.removeUnusedData()
         return outcomes.answer(json: options.json)

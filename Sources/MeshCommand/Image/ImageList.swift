@@ -13,7 +13,7 @@ struct ImageList: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let images = ImageStore(paths: options.directories.paths).images()
         if options.json {
             return CommandOutput(text: "\(JSON.object(["images": .list(images.map(\.json))]))\n")

@@ -15,7 +15,7 @@ struct ImagePrune: Command {
     @Flag(help: "List the images that would be removed, without removing them.") var dryRun = false
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let store = ImageStore(paths: paths)
         let needed = Set(
@@ -29,7 +29,7 @@ struct ImagePrune: Command {
             do throws(CommandError) {
                 if !dryRun { try store.remove(image) }
                 outcomes.add(image, dryRun ? "would be removed" : "removed")
-            } catch { outcomes.fail(image.name, error) }
+            } catch { outcomes.addFailure(image.name, error) }
         }
         if !dryRun { try store.removeUnusedData() }
         guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }

@@ -26,7 +26,7 @@ struct ImagePull: Command {
         guard timeout > 0 else { throw ValidationError("--patience must be 1 or more") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         _ = try names.map(ImageArgument.name)
         let login: RegistryLogin? = try login.map { (user) throws(CommandError) in
             try RegistryLogin(asking: user)
@@ -50,7 +50,7 @@ struct ImagePull: Command {
                 let access = RegistryAccess(store.paths)
                 if let login, access.isFollowed(name) { try access.store(login, for: name) }
                 outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
-            } catch { outcomes.fail(name.fullName, error) }
+            } catch { outcomes.addFailure(name.fullName, error) }
         }
         // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.
         if !outcomes.hasFailed { try store.removeUnusedData() }

@@ -12,7 +12,7 @@ struct ImageRemove: Command {
     var names: [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let store = ImageStore(paths: options.directories.paths)
         var outcomes = ImageOutcomes()
         for name in names {
@@ -21,7 +21,7 @@ struct ImageRemove: Command {
                     try store.remove(image)
                     outcomes.add(image, "removed")
                 }
-            } catch { outcomes.fail(name, error) }
+            } catch { outcomes.addFailure(name, error) }
         }
         try store.removeUnusedData()
         return outcomes.answer(json: options.json)

@@ -33,7 +33,7 @@ struct ImageUpdate: Command {
         false
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
@@ -52,18 +52,18 @@ struct ImageUpdate: Command {
                 fix: "add update: {at: \"0 4 * * *\"} to the workload's file")
         }
         let names = try ManagedNames.workloads(subjects.names, among: sources)
-        var outcomes = ManagedOutcomes()
+        var outcomes = WorkloadOutcomes()
         let store = ImageStore(paths: runner.paths)
         try store.withSharedLock {
             try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
             for hosts in all {
                 var round = UpdateRound(hosts: hosts, isOnce: isOnce, options.directories.value)
-                try round.carryOut(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
+                try round.updateWorkloads(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
             }
         }
         try store.removeUnusedData()
         RegistryAccess(runner.paths).removeUnusedEntries()
-        return outcomes.answer(json: options.json)
+        return outcomes.output(json: options.json)
     }
 }
 
@@ -82,7 +82,7 @@ private struct UpdateRound {
 
     private var paths: MeshPaths { hosts.runner.paths }
 
-    mutating func carryOut(_ names: [WorkloadName], _ outcomes: inout ManagedOutcomes) throws {
+    mutating func updateWorkloads(_ names: [WorkloadName], _ outcomes: inout WorkloadOutcomes) throws {
         guard !names.isEmpty else { return }
         try hosts.waitUntilSynced()
         var fetched: [WorkloadName] = []
@@ -93,7 +93,7 @@ private struct UpdateRound {
                 unlink(paths.updateFailureFile(name))
             } catch {
                 try? KeyFiles.replace(paths.updateFailureFile(name), Array(error.what.utf8))
-                outcomes.fail(name, "was not updated: \(error.what)", fix: error.fix)
+                outcomes.addFailure(name, "was not updated: \(error.what)", fix: error.fix)
             }
         }
         // Read the deployment orders only after the fetch, because it may have taken minutes.
@@ -104,10 +104,10 @@ private struct UpdateRound {
                     name, OutcomeText("skipped, because the workload is stopped", json: "is stopped"))
                 continue
             }
-            let spec = updated(old)
+            let spec = withLatestImages(old)
             if !spec.images.differs(from: old.images) {
                 outcomes.add(name, OutcomeText("image is up to date", json: "has the newest image"))
-            } else if isOnce, tried(name) == Array(spec.images.text.utf8) {
+            } else if isOnce, lastTriedDigests(name) == Array(spec.images.text.utf8) {
                 outcomes.add(
                     name,
                     OutcomeText(
@@ -121,7 +121,7 @@ private struct UpdateRound {
         executor.outcomes = outcomes
         try executor.run(.update(specs, hosts.scope))
         outcomes = executor.outcomes
-        for spec in specs { try finish(spec) }
+        for spec in specs { try recordUpdate(spec) }
     }
 
     private mutating func fetch(for name: WorkloadName) throws(CommandError) {
@@ -150,7 +150,7 @@ private struct UpdateRound {
         }
     }
 
-    private func updated(_ old: WorkloadSpec) -> WorkloadSpec {
+    private func withLatestImages(_ old: WorkloadSpec) -> WorkloadSpec {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
@@ -167,7 +167,7 @@ private struct UpdateRound {
     }
 
     /// Returns the digests of the last attempted update, whether it succeeded, failed or was rolled back.
-    private func tried(_ name: WorkloadName) -> [UInt8]? {
+    private func lastTriedDigests(_ name: WorkloadName) -> [UInt8]? {
         try? FileContent.read(triedFile(name), atMost: Limits.imageDocumentBytesMaximum)
     }
 
@@ -175,7 +175,7 @@ private struct UpdateRound {
         "\(paths.imageUpdatesDirectory)/\(name.namespace).\(name.name).tried"
     }
 
-    private func finish(_ spec: WorkloadSpec) throws {
+    private func recordUpdate(_ spec: WorkloadSpec) throws {
         try KeyFiles.replace(triedFile(spec.workload), Array(spec.images.text.utf8))
         guard try hosts.order(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {

@@ -9,7 +9,7 @@ import Workloads
 
 enum LogTime {
     /// Converts a time, or a duration before `now`, to an RFC 3339 string without the final `Z`, for comparison with log timestamps.
-    static func prefix(_ text: String, now: WallTime) throws(ValidationError) -> String {
+    static func timestampPrefix(_ text: String, now: WallTime) throws(ValidationError) -> String {
         guard let time = parse(text, now: now) else {
             throw ValidationError(
                 "\(text) is not a valid time for --since or --until; use 90s, 10m, 2h, 7d, 2026-03-01 or "

@@ -78,7 +78,7 @@ struct Logs: ParsableCommand {
     static func composeOptions(for services: [ProjectOutline.Service]) -> [String] {
         ["--as-compose"]
             + services.map {
-                "--container=\(ProgramName.label($0.name))=\($0.containerName ?? $0.name + "-#")"
+                "--container=\(ProgramName.sanitized($0.name))=\($0.containerName ?? $0.name + "-#")"
             }
     }
 
@@ -94,12 +94,12 @@ struct Logs: ParsableCommand {
         if let tail, tail != "all", last ?? -1 < 0 {
             throw ValidationError("-n \(tail) is out of range; use 0 or more")
         }
-        for case let text? in [since, until] { _ = try LogTime.prefix(text, now: .current()) }
+        for case let text? in [since, until] { _ = try LogTime.timestampPrefix(text, now: .current()) }
     }
 
     func run() throws {
         _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
-        func time(_ text: String) throws -> String { try LogTime.prefix(text, now: .current()) }
+        func time(_ text: String) throws -> String { try LogTime.timestampPrefix(text, now: .current()) }
         var selection = LogSelection(
             patterns: workloads.map { name in index.map { "\(name).\($0)" } ?? name }, last: last,
             since: try since.map(time),
@@ -124,7 +124,7 @@ struct Logs: ParsableCommand {
 
     private static func workloads(ofFile file: String?) -> [String] {
         guard file.map({ FileStatus($0) != nil }) ?? true,
-            let files = try? ComposeDirectory.named([file].compactMap { $0 }, nil)
+            let files = try? ComposeDirectory.filesToApply([file].compactMap { $0 }, nil)
         else { return [] }
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
     }

@@ -14,8 +14,8 @@ struct Stop: Command {
     @OptionGroup var stop: StopOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
-        try ManagedNames.answer(.stop, names, options, try stop.lifecycle())
+    func makeOutput() throws -> CommandOutput {
+        try ManagedNames.applyChange(.stop, names, options, try stop.lifecycle())
     }
 }
 
@@ -35,8 +35,8 @@ struct Restart: Command {
 
     @Flag(name: .ignored("no-deps"), help: .hidden) var ignored: Int
 
-    func answer() throws -> CommandOutput {
-        try ManagedNames.answer(.restart, names, options, try stop.lifecycle())
+    func makeOutput() throws -> CommandOutput {
+        try ManagedNames.applyChange(.restart, names, options, try stop.lifecycle())
     }
 }
 
@@ -63,7 +63,9 @@ struct Rm: Command, ServiceCommand {
         return request
     }
 
-    func answer() throws -> CommandOutput { try ManagedNames.answer(.remove, subjects.names, options) }
+    func makeOutput() throws -> CommandOutput {
+        try ManagedNames.applyChange(.remove, subjects.names, options)
+    }
 }
 
 struct Rollback: Command {
@@ -78,5 +80,7 @@ struct Rollback: Command {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try ManagedNames.answer(.rollback, subjects.names, options) }
+    func makeOutput() throws -> CommandOutput {
+        try ManagedNames.applyChange(.rollback, subjects.names, options)
+    }
 }

@@ -29,16 +29,16 @@ struct ManagedNames: ParsableArguments {
     }
 
     /// Returns the pattern `NAMESPACE/*`, which matches all workloads of the current directory's compose project.
-    static func wholeProject() throws -> String { try project().namespace + "/*" }
+    static func projectPattern() throws -> String { try project().namespace + "/*" }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
-    static func answer(
+    static func applyChange(
         _ change: LifecycleChange, _ given: [String], _ options: ReportOptions,
         _ lifecycle: LifecycleOptions = LifecycleOptions()
     ) throws
         -> CommandOutput
     {
-        let names: [String] = given.isEmpty ? [try wholeProject()] : given
+        let names: [String] = given.isEmpty ? [try projectPattern()] : given
         func refuseGuests(_ names: [String]) throws(CommandError) {
             guard
                 let guests = names.flatMap({ GuestInstance.named($0, in: options.directories.paths) })
@@ -68,7 +68,7 @@ struct ManagedNames: ParsableArguments {
 
         try refuseGuests(
             names.filter {
-                ManagedNames.called($0, among: Array(sources.keys)).isEmpty
+                ManagedNames.matching($0, among: Array(sources.keys)).isEmpty
                     && group($0, among: sources).isEmpty
             })
         var selection = WorkloadSelection(groups: [])
@@ -78,7 +78,7 @@ struct ManagedNames: ParsableArguments {
                 domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
             let found: [WorkloadName] =
                 try exact.map { [$0] } ?? ManagedNames.workloads([text], among: sources)
-            if let number = InstanceName(text).number, !ManagedNames.called(text, among: found).isEmpty {
+            if let number = InstanceName(text).number, !ManagedNames.matching(text, among: found).isEmpty {
                 selection.instances.append(Slot(found[0], number))
             } else {
                 selection.groups.append(found)
@@ -93,7 +93,7 @@ struct ManagedNames: ParsableArguments {
             lifecycle.checkout = project.checkout
         }
         try executor.run(.change(change, selection, lifecycle))
-        return executor.answer(json: options.json)
+        return executor.output(json: options.json)
     }
 
     /// Resolves all names to workloads in `sources`, so that an unknown name fails before any deployment order is sent.
@@ -105,7 +105,7 @@ struct ManagedNames: ParsableArguments {
         var found: [WorkloadName] = []
         let all = sources.keys.sorted()
         for name in names {
-            let workloads = called(name, among: all)
+            let workloads = matching(name, among: all)
             guard workloads.count <= 1 else {
                 throw CommandError(
                     "\"\(name)\" matches several workloads",
@@ -124,7 +124,7 @@ struct ManagedNames: ParsableArguments {
     }
 
     /// Returns the workloads that `text` names. An instance name such as `web.2` selects its workload.
-    static func called(_ text: String, among all: [WorkloadName]) -> [WorkloadName] {
+    static func matching(_ text: String, among all: [WorkloadName]) -> [WorkloadName] {
         let name = InstanceName(text).workload
         return all.filter { $0.description == name || $0.name == name }
     }
@@ -135,7 +135,7 @@ struct ManagedNames: ParsableArguments {
         let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard FileStatus(name) != nil else { return [] }
-        let file: String = TypedPath.whole(name)
+        let file: String = LogicalPath.absolute(name)
         let spellings: [String] = [file, FilePath.resolved(name)]
         let applied: [WorkloadName] = sources.filter {
             $0.value == spellings.first(where: sources.values.contains)

@@ -58,7 +58,7 @@ struct Ps: Command, ServiceCommand {
         try request.validate()
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         var answer: CommandOutput = try report().failing(
             by: HostMembership.problem(options.directories.paths))
         if !options.json { answer.warning += ProjectChecks.lostCheckoutNotes(options.directories.paths) }
@@ -72,7 +72,7 @@ struct Ps: Command, ServiceCommand {
             runner.enableResponseCache()
             let works = try hosts.placedWorkloads().works
             let intruders = ReservedNamespace.userWorkloads(among: works)
-            let list = WideList(
+            let list = DomainOverview(
                 hosts: try hosts.allHosts(), waiting: try PendingWorkload.all(hosts),
                 stopped: works.filter { !$0.shouldRun && !$0.workload.isHidden(besides: intruders) }.map(
                     \.workload),

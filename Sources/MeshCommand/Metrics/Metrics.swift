@@ -27,10 +27,10 @@ struct Metrics: Command {
             let paths = options.directories.paths
             server.serve { try? Metrics.text(in: paths).text }
         }
-        try answer().say()
+        try makeOutput().emit()
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let (text, isWhole) = try Metrics.text(in: options.directories.paths)
         guard options.json else { return CommandOutput(text: text, exitCode: isWhole ? 0 : 1) }
         let families = PrometheusText.families(in: text).map { family in

@@ -28,7 +28,7 @@ struct SocketCommand: Command {
     /// The maximum length in bytes of the path in a unix socket address.
     static let pathBytesMaximum: Int = 107
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let named: [Instance] = try Instance.named(workload, in: options.directories.paths)
         // Prefer instances that aren't draining, because a draining instance, whose program has exited, may still run alongside
         // its replacement.

@@ -16,14 +16,14 @@ struct NodeReload: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQuery(options.directories.paths) else {
-            return said("no node is running", false)
+            return output("no node is running", false)
         }
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
-            case .message(.status): return said("the node reloaded its config file", true)
+            case .message(.status): return output("the node reloaded its config file", true)
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw CommandError(
@@ -39,7 +39,7 @@ struct NodeReload: Command {
         }
     }
 
-    private func said(_ text: String, _ isRunning: Bool) -> CommandOutput {
+    private func output(_ text: String, _ isRunning: Bool) -> CommandOutput {
         CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(isRunning), "outcome": .text(text)]))\n" : text + "\n")

@@ -13,7 +13,7 @@ struct NodeStatusCommand: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQuery(options.directories.paths) else {
             return CommandOutput(
                 text: options.json
@@ -43,7 +43,7 @@ struct NodeStatusCommand: Command {
         table.add(["process", "\(status.processID)"])
         for (name, count) in counts(status) { table.add([name, "\(count)"]) }
         let problem = status.configurationProblem
-        let internet = status.internet?.line ?? ""
+        let internet = status.internet?.summaryLine ?? ""
         return table.text + internet
             + (problem.isEmpty ? "" : "The node's config file was not applied:\n\(problem)\n")
     }

@@ -15,14 +15,14 @@ struct NodeStop: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQuery(options.directories.paths) else {
-            return said("no node was running")
+            return output("no node was running")
         }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
-            case .end: return said("the node has stopped")
+            case .end: return output("the node has stopped")
             case .message(.refused(let reason)):
                 throw CommandError(
                     "the node refused to stop: \(reason)",
@@ -37,7 +37,7 @@ struct NodeStop: Command {
         }
     }
 
-    private func said(_ text: String) -> CommandOutput {
+    private func output(_ text: String) -> CommandOutput {
         CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(false), "outcome": .text(text)]))\n" : text + "\n")

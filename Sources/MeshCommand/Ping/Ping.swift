@@ -35,13 +35,13 @@ struct Ping: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let instances =
             try from.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let askers = instances.compactMap { instance in
-            name(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }
+            qualifiedTarget(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }
         }
         var reports: [PingReport] = []
         for (instance, name) in askers where !Ping.isConnected(instance, to: name) {
@@ -63,7 +63,7 @@ struct Ping: Command {
         let large = AdminClient.send(
             reached.map { (askers[$0].0.socket, .post("/ping/large", Array(askers[$0].1.utf8))) },
             timeout: Ping.timeout)
-        for (index, result) in zip(reached, large) { reports[index].addLarge(result) }
+        for (index, result) in zip(reached, large) { reports[index].addLargePingResult(result) }
         reports.removeAll { $0.isOutsider && from == nil }
         guard !reports.isEmpty else {
             throw CommandError(
@@ -75,7 +75,7 @@ struct Ping: Command {
             let list = JSON.list(reports.map(\.json))
             return CommandOutput(text: "\(JSON.object(["pings": list]))\n", exitCode: exitCode)
         }
-        let texts = PathText(paths)
+        let texts = SessionPathFormatter(paths)
         return CommandOutput(text: reports.map { $0.text(texts) }.joined(separator: "\n"), exitCode: exitCode)
     }
 
@@ -93,7 +93,7 @@ struct Ping: Command {
     private static func rank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
 
     /// Returns the target's `NAMESPACE/NAME`, defaulting to the instance's namespace, or nil if the name is invalid.
-    private func name(as instance: Instance) -> String? {
+    private func qualifiedTarget(as instance: Instance) -> String? {
         let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         let namespace = instance.workload.split(separator: "/").first.map(String.init) ?? "default"
         let name = try? WorkloadName(

@@ -34,7 +34,7 @@ struct PingReport {
     }
 
     /// Records the result of the large ping. Errors are ignored, because a sidecar of an earlier release doesn't support the request.
-    mutating func addLarge(_ result: Result<AdminAnswer, AdminFailure>) {
+    mutating func addLargePingResult(_ result: Result<AdminAnswer, AdminFailure>) {
         guard case .success(let answer) = result, answer.isOK else { return }
         losesLargePackets = answer.json?["answered"].bool == false
     }
@@ -51,10 +51,10 @@ struct PingReport {
 
     // MARK: Text output
 
-    func text(_ paths: PathText) -> String {
+    func text(_ paths: SessionPathFormatter) -> String {
         let head = "\(instance.workload) (\(instance.label)) -> \(target): "
         if let failure { return Table.sanitized(head + "failed: " + failure) + "\n" }
-        guard isReached else { return Table.sanitized(head + unreached) + "\n" }
+        guard isReached else { return Table.sanitized(head + unreachableReason) + "\n" }
         var facts = Table(["", ""])
         let session = told["session"]
         facts.add([
@@ -77,7 +77,7 @@ struct PingReport {
             "\(session["peer_instance"].text?.prefix(8) ?? "?"), version \(session["peer_version"].text ?? "?"), "
                 + "certificate until \(session["peer_certificate_not_after"].text ?? "?")",
         ])
-        facts.add(["round trip", times])
+        facts.add(["round trip", roundTripSummary])
         for (title, key) in [("may call", "verdicts"), ("is called at", "accepts")] {
             for port in told[key].list {
                 facts.add([
@@ -87,7 +87,7 @@ struct PingReport {
                 ])
             }
         }
-        return Table.sanitized(head + "reached") + "\n" + PingReport.indented(facts) + instances
+        return Table.sanitized(head + "reached") + "\n" + PingReport.indented(facts) + instancesTable
     }
 
     private static func indented(_ table: Table) -> String {
@@ -95,7 +95,7 @@ struct PingReport {
     }
 
     /// A table of the callee's instances, including the reason why an instance receives no flows.
-    private var instances: String {
+    private var instancesTable: String {
         let connected = told["instances"].list
         let others = told["unconnected"].list
         guard !connected.isEmpty || !others.isEmpty else { return "" }
@@ -118,7 +118,7 @@ struct PingReport {
         return PingReport.indented(table)
     }
 
-    private var unreached: String {
+    private var unreachableReason: String {
         guard !losesLargePackets else {
             return "small packets arrive, but large ones don't: an MTU black hole on the path to "
                 + "\(told["endpoint"].text ?? "?"); as root on both hosts: sysctl -w "
@@ -143,7 +143,7 @@ struct PingReport {
             + (session["head_equal"].bool == true ? "equal" : "differ")
     }
 
-    private var times: String {
+    private var roundTripSummary: String {
         let mean = roundTrips.reduce(0, +) / max(1, roundTrips.count)
         let all = [roundTrips.min() ?? 0, mean, roundTrips.max() ?? 0]
         return all.map(HumanReadable.milliseconds(microseconds:)).joined(separator: " / ")

@@ -67,9 +67,9 @@ struct Drain: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        if try off || HostDuty.isDeclaredOff(host, hosts) { return try giveUp(hosts) }
+        if try off || HostDuty.isDeclaredOff(host, hosts) { return try declareHostOff(hosts) }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = ContainerLayerData.all(on: host, options.directories.paths)
         for name in unchecked {
@@ -89,7 +89,8 @@ struct Drain: Command {
         failures += ejected.sorted().map {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
-        failures += try waitForWork(hosts) + ownWork(hosts) + data(hosts)
+        failures +=
+            try waitForWorkloadsToLeave(hosts) + localWorkloadMessages(hosts) + remainingDataMessages(hosts)
         let warnings = try before.map { try dataLeftBehind(since: $0, hosts) } ?? []
         answer.warning = (warnings + failures).map { Table.sanitized($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
@@ -113,7 +114,7 @@ struct Drain: Command {
     /// Waits until all instances that can move have left the host.
     ///
     /// - Returns: a reason for each workload that remains.
-    private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
+    private func waitForWorkloadsToLeave(_ hosts: DomainHosts) throws -> [String] {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var told: Set<String> = []
         return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
@@ -157,14 +158,14 @@ struct Drain: Command {
     }
 
     /// Returns a message for each workload that the drained host manages locally, because no other host can take those over.
-    private func ownWork(_ hosts: DomainHosts) throws -> [String] {
+    private func localWorkloadMessages(_ hosts: DomainHosts) throws -> [String] {
         let own = try hosts.allHosts().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details
             .own
         return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
     /// Returns a message for each volume group that is still stored on the drained host, whether or not its services are running.
-    private func data(_ hosts: DomainHosts) throws -> [String] {
+    private func remainingDataMessages(_ hosts: DomainHosts) throws -> [String] {
         try hosts.groups().filter { hosts.scope == .host || $0.home == host }.map {
             "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
         }
@@ -198,7 +199,7 @@ struct Drain: Command {
             + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
     }
 
-    private func giveUp(_ hosts: DomainHosts) throws -> CommandOutput {
+    private func declareHostOff(_ hosts: DomainHosts) throws -> CommandOutput {
         // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
         // declared off earlier.
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {

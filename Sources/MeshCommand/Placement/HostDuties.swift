@@ -19,7 +19,7 @@ struct Cordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try HostDuty.set(host, .cordoned, options) }
+    func makeOutput() throws -> CommandOutput { try HostDuty.set(host, .cordoned, options) }
 }
 
 struct Uncordon: Command {
@@ -31,7 +31,7 @@ struct Uncordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput { try HostDuty.set(host, .open, options) }
+    func makeOutput() throws -> CommandOutput { try HostDuty.set(host, .open, options) }
 }
 
 struct Label: Command {
@@ -49,7 +49,7 @@ struct Label: Command {
     var labels: [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         try HostDuty.requireKnown(host, hosts)
         var changes: [(name: String, value: String?)] = []

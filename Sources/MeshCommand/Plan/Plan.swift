@@ -65,7 +65,7 @@ enum PlanReport {
                     .joined(),
                 exitCode: exitCode)
         }
-        let places = try AppliedPlacement.complete(applied.workloads, on: nil).map(\.spec)
+        let places = try AppliedPlacement.completePlacement(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
@@ -86,7 +86,7 @@ enum PlanReport {
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
         ReservedNamespace.problems(of: applied.workloads)
             + applied.workloads.compactMap { workload in
-                AppliedTimes.trouble(of: workload.configuration).map {
+                AppliedSchedules.timeZoneError(of: workload.configuration).map {
                     ConfigurationProblem(
                         file: workload.spec.source, line: 1,
                         ConfigurationError("\(workload.configuration.workload): \($0.what)", fix: $0.fix))
@@ -99,18 +99,18 @@ enum PlanReport {
     static func text(_ applied: AppliedFiles) -> String {
         var parts: [String] = []
         if let project = applied.compose {
-            parts.append(lines(project.plan.findings + project.missing))
+            parts.append(findingsText(project.plan.findings + project.missing))
             let offers = (project.plan.project.missing + project.plan.offers).map {
                 "\($0.file ?? ""):\($0.line): note: \($0.error)"
             }
             if !offers.isEmpty { parts.append(offers.map { Table.sanitized($0) + "\n" }.joined()) }
         }
-        if let manifests = applied.manifests { parts.append(lines(manifests.findings)) }
+        if let manifests = applied.manifests { parts.append(findingsText(manifests.findings)) }
         let notes = applied.workloads.flatMap { workload in
             workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
         }
         if !notes.isEmpty { parts.append(notes.map { Table.sanitized($0) + "\n" }.joined()) }
-        if !applied.workloads.isEmpty { parts.append(workloads(applied)) }
+        if !applied.workloads.isEmpty { parts.append(workloadsTable(applied)) }
         if !applied.mounts.all.isEmpty { parts.append(applied.mounts.table(applied.dataSettings)) }
         if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
         if let caddyfile = applied.compose?.plan.caddyfile, !caddyfile.isEmpty {
@@ -129,13 +129,13 @@ enum PlanReport {
     }
 
     /// Formats the findings as one table per file, followed by a summary.
-    private static func lines(_ findings: [ComposeFinding]) -> String {
+    private static func findingsText(_ findings: [ComposeFinding]) -> String {
         var files: [String] = []
         for file in findings.map(\.file) where !files.contains(file) { files.append(file) }
         var text = ""
         for file in files {
             var table = Table([">LINE", "KEY", "WHAT BECOMES OF IT"])
-            let own = findings.filter { $0.file == file && isTold($0) }
+            let own = findings.filter { $0.file == file && isShown($0) }
             for finding in own.sorted(by: { $0.line < $1.line }) {
                 table.add(["\(finding.line)", finding.key, wording(finding.fate)])
             }
@@ -145,18 +145,18 @@ enum PlanReport {
             ("keys supported as written", 0), ("with differences", 1), ("without effect", 2), ("refused", 3),
         ].map {
             name, rank in
-            "\(findings.count { isTold($0) && self.rank($0.fate) == rank }) \(name)"
+            "\(findings.count { isShown($0) && self.rank($0.fate) == rank }) \(name)"
         }
         return text + counts.joined(separator: ", ") + "\n"
     }
 
     /// Returns whether a finding is shown. Nested keys are omitted if they are applied as written.
-    private static func isTold(_ finding: ComposeFinding) -> Bool {
+    private static func isShown(_ finding: ComposeFinding) -> Bool {
         let depth = finding.key.split(separator: ".").count
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)
     }
 
-    private static func rank(_ fate: ComposeKey.Fate) -> Int {
+    private static func rank(_ fate: ComposeKey.Handling) -> Int {
         switch fate {
         case .asWritten: 0
         case .otherwise: 1
@@ -165,7 +165,7 @@ enum PlanReport {
         }
     }
 
-    private static func wording(_ fate: ComposeKey.Fate) -> String {
+    private static func wording(_ fate: ComposeKey.Handling) -> String {
         switch fate {
         case .asWritten: "as written"
         case .otherwise(let how): "otherwise: \(how)"
@@ -175,7 +175,7 @@ enum PlanReport {
         }
     }
 
-    private static func workloads(_ applied: AppliedFiles) -> String {
+    private static func workloadsTable(_ applied: AppliedFiles) -> String {
         var table = Table(["WORKLOAD", "CALLS", "OUTSIDE", "PUBLISHED"])
         for workload in applied.workloads {
             let configuration = workload.configuration

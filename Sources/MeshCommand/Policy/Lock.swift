@@ -26,9 +26,9 @@ struct Lock: Command {
     @Option(help: "Reason to show in flow records and in mesh policy show.") var reason = ""
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let pattern = try PolicyGrammar.operand(identity, paths)
+        let pattern = try PolicyGrammar.patternArgument(identity, paths)
         let (duration, text) = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             (try PolicyGrammar.duration(ttl), try PolicyGrammar.reason(reason))
         }
@@ -41,7 +41,7 @@ struct Lock: Command {
         var answer = rollout.answer(
             "\(pattern) is locked until \(WallTime.rfc3339(seconds: Int(until.seconds)))", notes: draft.notes,
             json: options.json)
-        if !known.has(pattern) {
+        if !known.contains(pattern) {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"
             answer.warning +=
                 Table.sanitized(
@@ -64,9 +64,9 @@ struct Unlock: Command {
     var identity: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let pattern = try PolicyGrammar.operand(identity, paths)
+        let pattern = try PolicyGrammar.patternArgument(identity, paths)
         var draft = try PolicyDraft(following: paths)
         guard draft.document.locks.contains(where: { $0.pattern == pattern }) else {
             let others = draft.document.locks.map(\.pattern.description)
@@ -83,7 +83,7 @@ struct Unlock: Command {
 
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
-    static func operand(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
+    static func patternArgument(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
         try withUsageError { () throws(ConfigurationError) in
             try pattern(
                 text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.trustDomainName(paths))

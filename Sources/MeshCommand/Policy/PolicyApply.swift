@@ -35,7 +35,7 @@ struct PolicyApply: Command {
         guard (1...600).contains(within) else { throw ValidationError("--within must be 1 to 600") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         var file = try PolicyFileArgument.compile(source.file, paths)
         if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {

@@ -43,7 +43,7 @@ struct PolicyBeacon: ParsableCommand {
             )
         }
         let signer = SigningKeyPair(seed: try KeyFiles.readKey(key ?? paths.policyKeyFile))
-        try check(signer.publicKey, paths)
+        try requireKeyInPolicy(signer.publicKey, paths)
         var sent: UInt64 = 0
         var link = try PolicyLink(paths)
         while true {
@@ -55,14 +55,14 @@ struct PolicyBeacon: ParsableCommand {
             }
             // Keep going if the node has exited, because the next node needs beacons too.
             if isTaken { sent += 1 }
-            try say(sent, isTaken)
+            try printProgress(sent, isTaken)
             if let count, sent >= count { return }
             sleep(UInt32(isTaken ? every : 1))
         }
     }
 
     /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
-    private func check(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
+    private func requireKeyInPolicy(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
         guard let policy = try StoredPolicies.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
@@ -72,7 +72,7 @@ struct PolicyBeacon: ParsableCommand {
         }
     }
 
-    private func say(_ sent: UInt64, _ isTaken: Bool) throws {
+    private func printProgress(_ sent: UInt64, _ isTaken: Bool) throws {
         if options.json {
             let facts = JSON.object([
                 "sent": .number("\(sent)"), "taken": .bool(isTaken),

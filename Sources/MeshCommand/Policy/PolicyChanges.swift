@@ -10,7 +10,7 @@ import Workloads
 
 struct PolicyChanges {
     /// A caller, callee and port that both workloads' configurations permit, and for which the policy's verdict changes.
-    struct Pair {
+    struct VerdictChange {
         let from: WorkloadName
         let to: WorkloadName
         let port: ServicePort
@@ -27,7 +27,7 @@ struct PolicyChanges {
 
     let current: SignedPolicy?
     let next: PolicyDocument
-    private(set) var pairs: [Pair] = []
+    private(set) var pairs: [VerdictChange] = []
     private(set) var lost: [LostFlow] = []
     private(set) var liveFlows = 0
     let subjects: PolicySubjects
@@ -42,7 +42,7 @@ struct PolicyChanges {
         let current = try StoredPolicies.read(paths)
         var file = given
         _ = try file.inherit(paths, replaces: replaces)
-        let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.nowhere
+        let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.placeholderDomainID
         try self.init(
             from: current,
             to: file.document(of: domain, epoch: (current?.head.epoch ?? 0) + 1, at: KeyFiles.now()), paths)
@@ -67,8 +67,8 @@ struct PolicyChanges {
         let before = current.map(CompiledPolicy.init)
         let after = compiled
         let now = PolicyTime(KeyFiles.now())
-        rehearsePairs(before, after, now)
-        rehearseFlows(instances, after, now)
+        simulatePairs(before, after, now)
+        simulateLiveFlows(instances, after, now)
     }
 
     /// The next policy, compiled for evaluation. The hash is a placeholder, because the policy isn't signed yet.
@@ -83,7 +83,7 @@ struct PolicyChanges {
         configurations.first { $0.workload == workload }?.isHTTP(port)
     }
 
-    private static var nowhere: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
+    private static var placeholderDomainID: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
 
     /// Whether the policy allows the flow. A missing policy, or one in audit mode, denies nothing.
     private static func allows(
@@ -94,15 +94,16 @@ struct PolicyChanges {
         return (verdict.isAllowed || policy.document.mode == .audit, verdict.rule)
     }
 
-    private mutating func rehearsePairs(
+    private mutating func simulatePairs(
         _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyTime
     ) {
-        for question in permitted(among: configurations) + entries(of: configurations) {
+        for question in permittedFlowQueries(among: configurations) + publishedPortQueries(of: configurations)
+        {
             let (wasAllowed, _) = PolicyChanges.allows(before, question, now)
             let (isAllowed, rule) = PolicyChanges.allows(after, question, now)
             guard wasAllowed != isAllowed else { continue }
             pairs.append(
-                Pair(
+                VerdictChange(
                     from: question.from.workload, to: question.to.workload, port: question.port,
                     isAllowed: isAllowed, rule: rule))
         }
@@ -110,7 +111,7 @@ struct PolicyChanges {
     }
 
     /// Returns a policy query for each distinct caller, callee and port that both ends' configurations permit.
-    private func permitted(among configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
+    private func permittedFlowQueries(among configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
         var seen: Set<String> = []
         var permitted: [PolicyQuery] = []
         for caller in configurations {
@@ -131,7 +132,7 @@ struct PolicyChanges {
     }
 
     /// Returns a policy query for outside clients at each distinct published port.
-    private func entries(of configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
+    private func publishedPortQueries(of configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
         var seen: Set<String> = []
         return configurations.flatMap { configuration in
             configuration.publish.filter { seen.insert("\(configuration.workload) \($0.spelling)").inserted }
@@ -143,7 +144,7 @@ struct PolicyChanges {
         }
     }
 
-    private mutating func rehearseFlows(
+    private mutating func simulateLiveFlows(
         _ instances: [Instance], _ after: CompiledPolicy, _ now: PolicyTime
     ) {
         var seen: Set<String> = []
@@ -164,7 +165,7 @@ struct PolicyChanges {
         if let from = subjects.subject(of: flow.json["src"]) {
             var question = PolicyQuery.flow(
                 from: from, to: to, port, isInspected: isInspected(port, of: to.workload))
-            if flow.areChannels { question.channel = .any }
+            if flow.carriesChannels { question.channel = .any }
             return question
         }
         let outside: PolicySubject = .outside
@@ -196,7 +197,7 @@ extension DecisionPreview {
 
 extension Flow {
     /// Whether the flow carries channel messages between state stores, judging by the rule that permits it.
-    var areChannels: Bool {
+    var carriesChannels: Bool {
         json["rule"].text.map { $0.hasPrefix("publishes[") || $0.hasPrefix("subscribes[") } ?? false
     }
 
@@ -213,7 +214,7 @@ extension Flow {
 
 extension PolicyChanges {
     /// Whether the change affects any workload or flow on this host.
-    var isNoticed: Bool { !pairs.isEmpty || !lost.isEmpty }
+    var affectsLocalWorkloads: Bool { !pairs.isEmpty || !lost.isEmpty }
 
     var isAudit: Bool { next.mode == .audit }
 

@@ -91,8 +91,8 @@ struct PolicyCompiler {
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
         try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
-            compiler.note { (compiler) throws(ConfigurationProblem) in try compiler.read(bytes) }
-            compiler.checkMeaning()
+            compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in try compiler.read(bytes) }
+            compiler.checkConsistency()
             guard compiler.problems.isEmpty else {
                 let sorted = compiler.problems.sorted { $0.line < $1.line }
                 throw ConfigurationFailure(file: file, problems: Array(sorted.prefix(20)))
@@ -108,7 +108,7 @@ struct PolicyCompiler {
     }
 
     /// Records a failure and continues, so that all errors are reported in one run.
-    private mutating func note(
+    private mutating func collectingErrors(
         _ body: (inout PolicyCompiler) throws(ConfigurationProblem) -> Void
     ) {
         do throws(ConfigurationProblem) { try body(&self) } catch { problems.append(error) }
@@ -133,15 +133,15 @@ struct PolicyCompiler {
                 fix: "write \"mesh-policy: 1\", or use a newer mesh")
         }
         for pair in pairs.dropFirst() {
-            note { (compiler) throws(ConfigurationProblem) in
+            collectingErrors { (compiler) throws(ConfigurationProblem) in
                 let key = try ConfigurationCompiler.uniqueKeys(
                     [pair], known: PolicyCompiler.keys, what: "a policy")
-                for (key, value) in key { try compiler.fill(key, value) }
+                for (key, value) in key { try compiler.parseKey(key, value) }
             }
         }
     }
 
-    private mutating func fill(_ key: String, _ value: YAMLValue) throws(ConfigurationProblem) {
+    private mutating func parseKey(_ key: String, _ value: YAMLValue) throws(ConfigurationProblem) {
         switch key {
         case "mode":
             policy.mode = try PolicyGrammar.choice(value, "mode", PolicyDocument.Mode.allCases, \.name)
@@ -151,12 +151,12 @@ struct PolicyCompiler {
         case "discover":
             policy.discovery = try PolicyGrammar.choice(
                 value, "discover", PolicyDocument.Discovery.allCases, \.name)
-        case "freshness": try fillFreshness(value)
+        case "freshness": try parseFreshness(value)
         case "rules":
             let items = try PolicyGrammar.items(
                 value, key, example: "{deny: {from: guest/*}}", atMost: Limits.policyRulesMaximum)
             for item in items {
-                note { (compiler) throws(ConfigurationProblem) in
+                collectingErrors { (compiler) throws(ConfigurationProblem) in
                     let number = compiler.policy.rules.count
                     compiler.add(
                         try PolicyRuleReader(trustDomain: compiler.trustDomain).rule(item, number: number),
@@ -167,7 +167,7 @@ struct PolicyCompiler {
             let items = try PolicyGrammar.items(
                 value, key, example: "{identity: shop/web}", atMost: Limits.policyRevocationsMaximum)
             for item in items {
-                note { (compiler) throws(ConfigurationProblem) in
+                collectingErrors { (compiler) throws(ConfigurationProblem) in
                     compiler.policy.revocations.append(try compiler.revocation(item))
                 }
             }
@@ -175,7 +175,7 @@ struct PolicyCompiler {
             let items = try PolicyGrammar.items(
                 value, key, example: "{identity: shop/web, ttl: 10m}", atMost: Limits.policyLocksMaximum)
             for item in items {
-                note { (compiler) throws(ConfigurationProblem) in
+                collectingErrors { (compiler) throws(ConfigurationProblem) in
                     compiler.policy.locks.append(try compiler.lock(item))
                     compiler.policy.lockLines.append(item.line)
                 }
@@ -199,7 +199,7 @@ struct PolicyCompiler {
     }
 
     /// Reports values that are valid individually, but not in combination.
-    private mutating func checkMeaning() {
+    private mutating func checkConsistency() {
         guard problems.isEmpty, let domain = TrustDomainID([UInt8](repeating: 0, count: 32)) else { return }
         for problem in policy.document(of: domain, epoch: 1, at: now).problems {
             let parts = problem.description.split(separator: "; ", maxSplits: 1).map(String.init)
@@ -226,7 +226,7 @@ struct PolicyCompiler {
 // MARK: - Freshness, revocations and locks
 
 extension PolicyCompiler {
-    private mutating func fillFreshness(_ value: YAMLValue) throws(ConfigurationProblem) {
+    private mutating func parseFreshness(_ value: YAMLValue) throws(ConfigurationProblem) {
         let example = "{keys: [self]}"
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
@@ -241,7 +241,7 @@ extension PolicyCompiler {
         let items = try PolicyGrammar.items(
             keys, "keys", example: "self", atMost: Limits.policyFreshnessKeysMaximum)
         for item in items {
-            note { (compiler) throws(ConfigurationProblem) in
+            collectingErrors { (compiler) throws(ConfigurationProblem) in
                 compiler.policy.freshnessKeys.append(try compiler.freshnessKey(item))
             }
         }

@@ -18,7 +18,7 @@ struct PolicyDiff: Command {
     var file: String?
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let changes: PolicyChanges
         if let file {
@@ -29,6 +29,6 @@ struct PolicyDiff: Command {
             }
             changes = try PolicyChanges(of: current, paths)
         }
-        return changes.answer(json: options.json, exitCode: changes.isNoticed ? 3 : 0)
+        return changes.answer(json: options.json, exitCode: changes.affectsLocalWorkloads ? 3 : 0)
     }
 }

@@ -26,8 +26,8 @@ struct PolicyDraft {
             ?? PolicyDocument(
                 trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.now(), mode: .enforce,
                 unmatched: .configs)
-        advance()
-        dropWhatIsOver()
+        updateIssueTime()
+        removeExpiredEntries()
         former = document
     }
 
@@ -37,15 +37,15 @@ struct PolicyDraft {
         held = try StoredPolicies.all(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.now())
-        advance()
+        updateIssueTime()
     }
 
-    private mutating func advance() {
+    private mutating func updateIssueTime() {
         document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
     }
 
     /// Removes expired locks and rules. That has no effect on decisions, and a policy that contained them would be rejected.
-    private mutating func dropWhatIsOver() {
+    private mutating func removeExpiredEntries() {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
         func isOver(_ rule: PolicyRule) -> Bool { (rule.window.notAfter ?? .distantFuture) <= now }
@@ -69,11 +69,11 @@ struct PolicyDraft {
     var notes: [String] {
         let over =
             dropped.isEmpty ? [] : ["expired and removed: \(dropped.joined(separator: ", "))"]
-        return over + joins
+        return over + mergeNotes
     }
 
     /// Notes about merging concurrently signed policies, of which only one's rules stay in force.
-    private var joins: [String] {
+    private var mergeNotes: [String] {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }
         let joined = ["it replaces \(held.count) independently signed policies"]

@@ -57,19 +57,19 @@ struct PolicyKey {
         do { certificate = try Certificate(canonical: bytes) } catch {
             throw CommandError("\(certificateFile) isn't a certificate: \(error)", fix: "")
         }
-        if let objection = PolicyKey.objection(certificate, key.publicKey, files.bundle, revoked) {
+        if let objection = PolicyKey.validationError(certificate, key.publicKey, files.bundle, revoked) {
             throw CommandError("cannot use \(certificateFile): \(objection)", fix: "")
         }
         bundle = files.bundle
     }
 
     /// Returns this host's policy key pair, creating it if it is missing or was revoked.
-    static func pair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
+    static func loadOrCreateKeyPair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
         try KeyFiles.signingPair(at: paths.policyKeyFile, paths)
     }
 
     /// Returns why `certificate` isn't a valid policy key certificate for `key` in this domain, or nil if it is valid.
-    static func objection(
+    static func validationError(
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []
     ) -> String? {

@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 struct PolicyRollout {
-    struct Place {
+    struct SidecarProgress {
         let workload: String
         let instance: String
         /// Whether the instance's sidecar reports the new policy version, or a later one.
@@ -19,7 +19,7 @@ struct PolicyRollout {
     }
 
     let policy: SignedPolicy
-    private(set) var places: [Place] = []
+    private(set) var places: [SidecarProgress] = []
     /// The number of flows that the policy closed. Each is counted once, even if both of its ends are on this host.
     private(set) var flowsCut = 0
     /// The time from sending the policy to the node until the last sidecar reported the new version.
@@ -43,7 +43,7 @@ struct PolicyRollout {
         }
         while true {
             let instances = try Instance.all(in: paths)
-            places = instances.map { place($0) }
+            places = instances.map { progress($0) }
             milliseconds = MonotonicTime.millisecondsExcludingSuspend() - start
             if places.allSatisfy(\.isDone) || milliseconds >= seconds * 1000 {
                 flowsCut = PolicyRollout.flowsCut(instances, by: policy.head)
@@ -53,7 +53,7 @@ struct PolicyRollout {
         }
     }
 
-    private func place(_ instance: Instance) -> Place {
+    private func progress(_ instance: Instance) -> SidecarProgress {
         let head = instance.policyHead
         let problem =
             if case .failure(let failure) = instance.status {
@@ -64,7 +64,7 @@ struct PolicyRollout {
                 "it reports no policy version"
             }
         let isDone = head.map { $0 == policy.head || $0.epoch > policy.head.epoch } ?? false
-        return Place(
+        return SidecarProgress(
             workload: instance.workload, instance: instance.id, isDone: isDone,
             problem: isDone ? "" : problem)
     }

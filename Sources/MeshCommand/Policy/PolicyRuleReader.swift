@@ -41,7 +41,7 @@ struct PolicyRuleReader {
         }
         var rule = PolicyRule(
             action, name: name ?? "rule-\(number + 1)", from: .anyone, to: .anyone)
-        try fill(&rule, body)
+        try parseConditions(&rule, body)
         return rule
     }
 
@@ -55,7 +55,7 @@ struct PolicyRuleReader {
         return text
     }
 
-    private func fill(_ rule: inout PolicyRule, _ body: YAMLValue) throws(ConfigurationProblem) {
+    private func parseConditions(_ rule: inout PolicyRule, _ body: YAMLValue) throws(ConfigurationProblem) {
         // A rule without conditions, such as `allow: {}`, matches everyone.
         let values = try PolicyGrammar.mapping(
             body, known: PolicyRuleReader.conditions, what: rule.action.name,
@@ -63,7 +63,7 @@ struct PolicyRuleReader {
         if let value = values["from"] { rule.from = try party(value, "from") }
         if let value = values["to"] { rule.to = try party(value, "to") }
         // Certificate conditions at the rule's top level, outside `from: {…}`, apply to the caller.
-        try fill(&rule.from, values)
+        try parseConditions(&rule.from, values)
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.ports(value) }
         if let value = values["protocol"] {
             let text = try ConfigurationCompiler.text(value, "protocol")
@@ -119,7 +119,7 @@ struct PolicyRuleReader {
             pairs, known: ["name", "labels", "version", "digest", "self"], what: key)
         var party = PolicyRule.Party.anyone
         if let value = values["name"] { party.patterns = try patterns(value, "name") }
-        try fill(&party, values)
+        try parseConditions(&party, values)
         return party
     }
 
@@ -134,7 +134,7 @@ struct PolicyRuleReader {
     }
 
     /// Reads the conditions on a certificate. Each is set only if the file gives it.
-    private func fill(
+    private func parseConditions(
         _ party: inout PolicyRule.Party, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {
         if let value = values["labels"] {

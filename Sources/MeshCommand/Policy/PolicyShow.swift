@@ -18,7 +18,7 @@ struct PolicyShow: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let all = try StoredPolicies.all(paths)
         let held = all.validPolicies

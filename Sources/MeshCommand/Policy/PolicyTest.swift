@@ -32,7 +32,7 @@ struct PolicyTest: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let file = try PolicyFileArgument.compile(source.file, paths)
         let changes = try PolicyChanges(to: file, paths)
@@ -66,10 +66,10 @@ struct PolicyTest: Command {
         guard let verdict = denied ?? allowed else {
             throw CommandError("\"\(from)\" and \(to) match no instances", fix: "see mesh ps", exitCode: 64)
         }
-        return said(verdict, caller, callee, port, isAudit: changes.isAudit)
+        return output(verdict, caller, callee, port, isAudit: changes.isAudit)
     }
 
-    private func said(
+    private func output(
         _ verdict: PolicyVerdict, _ from: WorkloadName, _ to: WorkloadName, _ port: ServicePort, isAudit: Bool
     ) -> CommandOutput {
         let exitCode: Int32 = verdict.isAllowed ? 0 : 3

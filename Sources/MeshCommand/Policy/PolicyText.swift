@@ -22,7 +22,7 @@ enum PolicyText {
                 + list("rules", document.allRules.map(rule))
                 + list("revoke", document.revocations.map(revocation))
                 + list("locks", document.locks.map(lock))
-                + document.splits.map { "# mesh policy split \($0.workload) \($0.words)\n" }.joined()
+                + document.splits.map { "# mesh policy split \($0.workload) \($0.argumentText)\n" }.joined()
     }
 
     private static func list(_ key: String, _ entries: [String]) -> String {

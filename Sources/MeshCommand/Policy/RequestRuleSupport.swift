@@ -15,7 +15,7 @@ enum RequestRuleSupport {
     {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
         let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsExtendedHTTPSyntax) == true }
-        let needsOrigins: Bool = isWide || restrictsOutsideBehindEntrance(rules)
+        let needsOrigins: Bool = isWide || restrictsProxiedClients(rules)
         let feature: RequestRuleFeature = needsOrigins ? .origins : .policyRules
         let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
         let names: [String] = Set(try feature.hostsWithout(paths) + feature.sidecarsWithout(local)).sorted()
@@ -29,7 +29,7 @@ enum RequestRuleSupport {
 
     /// Returns whether the rules restrict outside clients' requests and also allow flows from the gateway or the sites. In the
     /// build of commit fbf1f80b, such a flow rule overrides the request rules.
-    private static func restrictsOutsideBehindEntrance(_ rules: [PolicyRule]) -> Bool {
+    private static func restrictsProxiedClients(_ rules: [PolicyRule]) -> Bool {
         func allows(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
             rules.contains { rule in
                 rule.action == .allow && rule.kind == kind

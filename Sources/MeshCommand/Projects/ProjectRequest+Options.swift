@@ -48,7 +48,7 @@ extension ProjectRequest {
             throw ValidationError(
                 "--\(option.rawValue) \(text) isn't a number from 0 to \(ProjectRequest.secondsMaximum)")
         }
-        if let wrong = values(.scale).first(where: { ProjectRequest.count(in: $0) == nil }) {
+        if let wrong = values(.scale).first(where: { ProjectRequest.parseScale(in: $0) == nil }) {
             throw ValidationError("\"\(wrong)\" isn't a number of replicas; use SERVICE=COUNT")
         }
         if let wrong = values(.env).first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
@@ -56,7 +56,7 @@ extension ProjectRequest {
         }
     }
 
-    static func count(in text: String) -> (service: String, count: Int)? {
+    static func parseScale(in text: String) -> (service: String, count: Int)? {
         let parts: [Substring] = text.split(separator: "=", omittingEmptySubsequences: false)
         guard parts.count == 2, !parts[0].isEmpty, let count = UInt32(parts[1]) else { return nil }
         return (String(parts[0]), Int(count))
@@ -73,19 +73,19 @@ extension ProjectRequest {
             variables.compactMap { name in name.contains("=") ? name : own[name].map { "\(name)=\($0)" } }
         }
         let saved: [String] = try values(.envFromFile).flatMap { try ProjectRequest.variables(in: $0, own) }
-        let isRemote: Bool = try SSHHost.named() != nil
-        if isRemote { try values(.volume).forEach(ProjectRequest.refuseWritableBind) }
+        let isRemote: Bool = try SSHHost.fromEnvironment() != nil
+        if isRemote { try values(.volume).forEach(ProjectRequest.rejectWritableBind) }
         let volumes: [String] = values(.volume).map { text in
             guard text.hasPrefix("."), !isRemote, let colon = text.firstIndex(of: ":") else { return text }
-            return TypedPath.whole(String(text[..<colon])) + text[colon...]
+            return LogicalPath.absolute(String(text[..<colon])) + text[colon...]
         }
         request.set([
             .env: complete(saved + values(.env)), .envFromFile: [], .volume: volumes,
             .buildArg: complete(values(.buildArg)),
         ])
         if has(.compose), [.apply, .down, .run, .kill].contains(verb),
-            let text = ComposeEnvironment.ofCommand(selection)["COMPOSE_REMOVE_ORPHANS"],
-            text.lowercased() == "y" || ComposeEnvironment.flag(text) == true
+            let text = ComposeEnvironment.commandVariables(selection)["COMPOSE_REMOVE_ORPHANS"],
+            text.lowercased() == "y" || ComposeEnvironment.parseBool(text) == true
         {
             request.set([.removeOrphans: true])
         }
@@ -94,7 +94,7 @@ extension ProjectRequest {
 
     /// Throws for a writable relative bind mount. The remote host keeps its own copy of it, so the run would read outdated files,
     /// and its output would stay there.
-    private static func refuseWritableBind(_ text: String) throws {
+    private static func rejectWritableBind(_ text: String) throws {
         let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
             $0.split(separator: ",")
         }
@@ -107,7 +107,7 @@ extension ProjectRequest {
 
     private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {
         do throws(FileNote) {
-            guard let text = try ComposeDirectory.text(path) else {
+            guard let text = try ComposeDirectory.readEnvFile(path) else {
                 throw FileNote(1, "cannot read the file", fix: "check its name and permissions")
             }
             return try DotEnv.read(text, outer: { own[$0] }).map { variable in
@@ -122,10 +122,10 @@ extension ProjectRequest {
     // MARK: Settings for the compose reader and the planner
 
     /// The project selection, plus the compose keys that command-line options override.
-    var fullSelection: ComposeSelection {
+    var selectionWithOverrides: ComposeSelection {
         var full: ComposeSelection = selection
         full.overrides.namedServices = services
-        for case (let service, let count)? in values(.scale).map(ProjectRequest.count) {
+        for case (let service, let count)? in values(.scale).map(ProjectRequest.parseScale) {
             full.overrides.counts[service] = count
         }
         (full.overrides.forbidsPulls, full.overrides.forbidsBuilds) = (
@@ -148,11 +148,13 @@ extension ProjectRequest {
         [.env, .volume, .capDrop, .user, .workdir, .entrypoint, .deps].contains(where: has)
     }
 
-    var pulls: Bool { has(.pull) || value(.policy) == "always" }
-    var builds: Bool { has(.build) || value(.policy) == "build" }
+    var shouldPull: Bool { has(.pull) || value(.policy) == "always" }
+    var shouldBuild: Bool { has(.build) || value(.policy) == "build" }
     var abortsOnExit: Bool { [.abortOnExit, .abortOnFailure, .exitCodeFrom].contains(where: has) }
     /// Whether the command is an `up` that follows the output.
-    var attaches: Bool { verb == .apply && ![.detach, .wait, .json, .noStart, .diff].contains(where: has) }
+    var followsOutput: Bool {
+        verb == .apply && ![.detach, .wait, .json, .noStart, .diff].contains(where: has)
+    }
 
     var lifecycle: LifecycleOptions {
         var options = LifecycleOptions()

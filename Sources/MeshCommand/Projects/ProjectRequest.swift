@@ -53,7 +53,7 @@ struct ProjectRequest {
     }
 
     /// Removes the options that select the project, and returns them as a `ComposeSelection`.
-    mutating func takeSelection() throws(CommandError) -> ComposeSelection {
+    mutating func extractSelection() throws(CommandError) -> ComposeSelection {
         guard !values(.file).contains("-") else {
             throw CommandError(
                 "-f - isn't supported, since mesh reads a project's files more than once",
@@ -70,7 +70,7 @@ struct ProjectRequest {
     /// Reads the compose project without running the commands that produce its secrets.
     func readCompose() throws -> AppliedCompose {
         let files = try AppliedFiles(
-            [], trustDomain: nil, selection: fullSelection, directories: paths, isForOtherHost: true)
+            [], trustDomain: nil, selection: selectionWithOverrides, directories: paths, isForOtherHost: true)
         guard let compose = files.compose else {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file with -f", exitCode: 2)
@@ -84,16 +84,18 @@ struct ProjectRequest {
     func perform(words: [String] = []) throws {
         let request: ProjectRequest = try withLocalValues()
         if has(.noInput) { ProjectRequest.closeInput() }
-        if let host = try SSHHost.named() { return try RemoteCommand(host: host, words: words).run(request) }
-        RemoteCommand.endWithConnection()
+        if let host = try SSHHost.fromEnvironment() {
+            return try RemoteCommand(host: host, words: words).run(request)
+        }
+        RemoteCommand.exitOnDisconnect()
         if verb == .run {
             let sent: PreparedRun? = try PreparedRun(sentWith: command, directories: directories)
             try (sent ?? RunPreparation(request, nil).prepare()).execute()
         }
-        guard request.attaches else { return try request.answer().say() }
+        guard request.followsOutput else { return try request.answer().emit() }
         let project = try RequestedProject(request, nil)
-        let attachment = try Attachment(request, project.files)
-        try inDialect(try ProjectApplication(project).answer()).say()
+        let attachment = try AttachedSession(request, project.files)
+        try adaptedForCompose(try ProjectApplier(project).answer()).emit()
         try attachment.run()
     }
 
@@ -101,7 +103,7 @@ struct ProjectRequest {
 
     /// For `mesh compose`, moves the output to standard error and limits the exit code to 1. docker compose reports its progress
     /// there, and scripts may parse its standard output.
-    func inDialect(_ answer: CommandOutput) -> CommandOutput {
+    func adaptedForCompose(_ answer: CommandOutput) -> CommandOutput {
         guard has(.compose) else { return answer }
         return CommandOutput(
             text: "", exitCode: min(answer.exitCode, 1), warning: answer.warning + answer.text)
@@ -113,10 +115,11 @@ struct ProjectRequest {
     func answer(from receiver: ProjectReceiver? = nil) throws -> CommandOutput {
         switch verb {
         case .plan: return try PlanReport.answer(try RequestedProject(self, receiver))
-        case .apply: return inDialect(try ProjectApplication(try RequestedProject(self, receiver)).answer())
+        case .apply:
+            return adaptedForCompose(try ProjectApplier(try RequestedProject(self, receiver)).answer())
         case .down, .start, .pull, .build:
             if verb == .start { try receiver?.installEdits(paths) }
-            return inDialect(try ServiceChange(try RequestedProject(self, receiver)).answer())
+            return adaptedForCompose(try ServiceChange(try RequestedProject(self, receiver)).answer())
         case .restart where receiver != nil:
             // Only install the edited files, because the restart itself follows as a separate `ServiceRequest`.
             try receiver?.installEdits(paths)
@@ -130,16 +133,16 @@ struct ProjectRequest {
     }
 
     /// Returns the command's files as absolute paths, including the default files that are found if none was specified.
-    func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.Named {
+    func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.CommandLineFiles {
         func whole(_ paths: [String]) -> [String] {
-            paths.map(UnitSearch.path).map { compose?.sentPath($0) ?? FilePath.resolved($0) }
+            paths.map(UnitSearch.path).map { compose?.portablePath($0) ?? FilePath.resolved($0) }
                 .filter { FileStatus($0)?.isCharacterDevice != true }
         }
         let found: [String] =
-            files.isEmpty && selection.file.isEmpty ? try ComposeDirectory.named([], selection) : files
-        return SentProject.Named(
+            files.isEmpty && selection.file.isEmpty ? try ComposeDirectory.filesToApply([], selection) : files
+        return SentProject.CommandLineFiles(
             files: whole(found), composeFiles: whole(selection.file),
-            envFiles: compose?.envFiles ?? selection.envFile.map(TypedPath.whole))
+            envFiles: compose?.envFiles ?? selection.envFile.map(LogicalPath.absolute))
     }
 }
 

@@ -14,7 +14,7 @@ final class RequestedProject {
     private var generated: GeneratedFiles?
 
     var paths: MeshPaths { request.paths }
-    var received: ReceivedProject? { receiver?.received }
+    var received: ReceivedProject? { receiver?.receivedProject }
 
     init(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws {
         self.request = request
@@ -23,8 +23,8 @@ final class RequestedProject {
     }
 
     private static func read(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws -> AppliedFiles {
-        var selection: ComposeSelection = request.fullSelection
-        selection.received = receiver?.received
+        var selection: ComposeSelection = request.selectionWithOverrides
+        selection.received = receiver?.receivedProject
         return try AppliedFiles(
             request.files, trustDomain: request.trustDomain, selection: selection, directories: request.paths,
             runsCommands: request.verb == .apply || request.has(.deps))
@@ -38,12 +38,12 @@ final class RequestedProject {
 
     /// Returns the planner's input for these workloads, with the paths that their files will have once they are installed.
     func project(of workloads: [AppliedWorkload]) -> Project {
-        var project = Project(workloads.map { received?.installed($0) ?? $0 })
+        var project = Project(workloads.map { received?.withInstalledPaths($0) ?? $0 })
         (project.isStaged, project.isReceived) = (received?.isStaged == true, received != nil)
         for workload in workloads {
             project.bindDirectories[workload.spec.workload] = (workload.compose?.hostPaths ?? [])
                 .filter { $0.isMade && $0.path.hasPrefix(workload.spec.directory + "/") }
-                .map { received?.installed($0.path) ?? $0.path }
+                .map { received?.withInstalledPaths($0.path) ?? $0.path }
         }
         return project
     }
@@ -58,7 +58,7 @@ final class RequestedProject {
     func writeFiles(of names: [WorkloadName]) throws {
         try files.compose?.record(in: paths)
         let chosen = Set(names)
-        try ComposeNeeds(paths: paths, isFresh: false).writeFiles(
+        try ComposePrerequisites(paths: paths, isFresh: false).writeFiles(
             files.workloads.filter { chosen.contains($0.spec.workload) })
         try files.manifests?.writeFiles(in: paths)
     }

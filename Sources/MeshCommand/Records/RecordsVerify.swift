@@ -44,13 +44,13 @@ struct RecordsVerify: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
-        let written = LinesWritten(in: options.directories.paths)
+    func makeOutput() throws -> CommandOutput {
+        let written = WrittenLineCounts(in: options.directories.paths)
         let bundles = try bundles()
         let verdicts = try series().map { (series) throws(CommandError) in
             try SeriesVerdict(
                 OpenRecordFiles(series.base), written: written.count(of: series), bundles: bundles,
-                mustEnd: strict && !written.runs(series))
+                mustEnd: strict && !written.isRunning(series))
         }
         let isIntact = verdicts.allSatisfy(\.isIntact)
         let json = JSON.object(["intact": .bool(isIntact), "series": .list(verdicts.map(\.json))])
@@ -92,7 +92,7 @@ struct RecordsVerify: Command {
 
 /// The number of record lines that each running sidecar reports having written. Query this before reading the files, so that they
 /// contain at least that many lines.
-struct LinesWritten {
+struct WrittenLineCounts {
     private var counts: [String: Int] = [:]
     private var running: Set<String> = []
 
@@ -113,7 +113,7 @@ struct LinesWritten {
     /// Nil if no running sidecar knows the count.
     func count(of series: RecordSeries) -> Int? { counts[String(series.instance.prefix(16))] }
 
-    func runs(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }
+    func isRunning(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }
 }
 
 /// The result of verifying a series of rotated flow record files.
@@ -140,7 +140,7 @@ struct SeriesVerdict {
         var removals: [String] = []
         try open.readLines { line, end, file, number in
             if RecordLine.isRemovalNotice(line), removals.count < SeriesVerdict.removalsMaximum {
-                removals.append(SeriesVerdict.removal(JSON(parsing: Array(line)) ?? .null))
+                removals.append(SeriesVerdict.removalNote(JSON(parsing: Array(line)) ?? .null))
             }
             let before = chain.previous ?? RecordChain.beginning
             chain.add(line, end, file: file, number: number)
@@ -162,7 +162,7 @@ struct SeriesVerdict {
 
     private static let removalsMaximum = 16
 
-    private static func removal(_ line: JSON) -> String {
+    private static func removalNote(_ line: JSON) -> String {
         "the sidecar removed the records of \(line["instances"].integer ?? 0) ended instances of "
             + "\(line["workload"].text ?? "?"), up to \(line["until"].text ?? "?"): retention limit "
             + "reached (records-kept)"
@@ -179,7 +179,7 @@ struct SeriesVerdict {
 
     private var findings: [Finding] {
         var found = chain.breaks.map {
-            Finding(file: $0.file, line: $0.line, kind: $0.kind.rawValue, what: what($0))
+            Finding(file: $0.file, line: $0.line, kind: $0.kind.rawValue, what: breakDescription($0))
         }
         found += signatures.findings.map {
             Finding(file: $0.file, line: $0.line, kind: $0.kind.rawValue, what: $0.what)
@@ -187,10 +187,12 @@ struct SeriesVerdict {
         found.sort { ($0.file, $0.line, $0.kind) < ($1.file, $1.line, $1.kind) }
         let last = series.paths.count - 1
         if missingAtEnd > 0 {
-            found.append(Finding(file: last, line: chain.lines + 1, kind: "cut-off", what: missing))
+            found.append(
+                Finding(file: last, line: chain.lines + 1, kind: "cut-off", what: missingLinesMessage))
         }
         if lacksEnd {
-            found.append(Finding(file: last, line: chain.lines + 1, kind: "unsigned-end", what: unsignedEnd))
+            found.append(
+                Finding(file: last, line: chain.lines + 1, kind: "unsigned-end", what: unsignedEndMessage))
         }
         return found
     }
@@ -199,7 +201,7 @@ struct SeriesVerdict {
         chain.breakCount + signatures.findingCount + (missingAtEnd > 0 ? 1 : 0) + (lacksEnd ? 1 : 0)
     }
 
-    private var unsignedEnd: String {
+    private var unsignedEndMessage: String {
         "the end isn't signed: the sidecar was killed, or lines after the last signature were cut off or "
             + "changed"
     }
@@ -208,7 +210,7 @@ struct SeriesVerdict {
         series.paths.indices.contains(file) ? series.paths[file] : "?"
     }
 
-    private func what(_ found: RecordChain.Break) -> String {
+    private func breakDescription(_ found: RecordChain.Break) -> String {
         switch found.kind {
         case .changed:
             if found.line > 1 {
@@ -232,7 +234,7 @@ struct SeriesVerdict {
         }
     }
 
-    private var missing: String {
+    private var missingLinesMessage: String {
         "\(missingAtEnd) lines are missing at the end: the sidecar reports that it wrote "
             + "\(chain.lines + missingAtEnd)"
     }
@@ -259,14 +261,14 @@ struct SeriesVerdict {
         return notes
     }
 
-    private var authors: String {
+    private var signersText: String {
         guard signatures.count > 0 else { return "" }
         return ", signed \(signatures.count) times by \(signatures.signers.joined(separator: ", "))"
     }
 
     var text: String {
         let files = series.paths.count == 1 ? "1 file" : "\(series.paths.count) files"
-        let head = "\(series.workload) (\(series.label)): \(chain.lines) lines in \(files)\(authors), "
+        let head = "\(series.workload) (\(series.label)): \(chain.lines) lines in \(files)\(signersText), "
         let findings = findings
         var lines = [head + (findings.isEmpty ? "intact" : "NOT intact")]
         lines += findings.map {

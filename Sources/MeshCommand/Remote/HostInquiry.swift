@@ -22,8 +22,8 @@ enum HostInquiry {
     nonisolated(unsafe) private static var knownProjects: [KnownProject]??
 
     /// If `MESH_HOST` is set, makes the compose readers identify their project among the projects of that machine.
-    static func useForProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
-        guard let host = try SSHHost.named() else { return }
+    static func useRemoteProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
+        guard let host = try SSHHost.fromEnvironment() else { return }
         if given.arguments != directories.arguments { (directories, knownProjects) = (given, nil) }
         KnownProjects.ofOtherMachine = { try projects(of: host) }
     }
@@ -47,7 +47,7 @@ enum HostInquiry {
         let question: CBOR = .texts([
             subject.rawValue, directories.runtimeDirectory ?? "", directories.stateDirectory ?? "",
         ])
-        let answer: (exitCode: Int32, output: [UInt8])? = try host.exchange(subcommand) {
+        let answer: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(subcommand) {
             _ = FileBytes.write(LengthPrefix.frame(question.encoded()), to: $0)
         }
         if let code = answer?.exitCode, code != 0 { throw ExitCode(code) }

@@ -12,7 +12,7 @@ enum ReceivedCommand {
     /// An option that makes a hidden subcommand simply exit with 0, so that a client can test whether this host supports it.
     static let probeOption: String = "--probe"
 
-    private static var unreadable: CommandError {
+    private static var unreadableRequestError: CommandError {
         CommandError(
             "the command arrived incomplete, or this host's release doesn't fully support it",
             fix: "try again, or see mesh upgrade", exitCode: 64)
@@ -25,24 +25,24 @@ enum ReceivedCommand {
             [HostInquiry.subcommand, probeOption]:
             break
         case [HostInquiry.subcommand]:
-            try StandardOutput.write(try HostInquiry.answer(try ProjectReceiver.frame()))
+            try StandardOutput.write(try HostInquiry.answer(try ProjectReceiver.readFrame()))
         case [ServiceRequest.subcommand]:
-            guard let request = try? ServiceRequest.receive(try ProjectReceiver.frame()) else {
-                throw unreadable
+            guard let request = try? ServiceRequest.decode(try ProjectReceiver.readFrame()) else {
+                throw unreadableRequestError
             }
-            RemoteCommand.endWithConnection()
-            try LocalEngine(request.request).refuseUnmoved(request.outline)
-            try request.answerHere().say()
+            RemoteCommand.exitOnDisconnect()
+            try DockerConflictCheck(request.request).rejectProjectInDocker(request.outline)
+            try request.runLocally().emit()
         case [subcommand]:
-            guard let request = try? ProjectRequest(canonical: try ProjectReceiver.frame()) else {
-                throw unreadable
+            guard let request = try? ProjectRequest(canonical: try ProjectReceiver.readFrame()) else {
+                throw unreadableRequestError
             }
             let receiver = try ProjectReceiver()
-            defer { receiver.end() }
+            defer { receiver.cleanUp() }
             try run(request, receiver)
         case [earlierSubcommand]:
             let receiver = try ProjectReceiver()
-            defer { receiver.end() }
+            defer { receiver.cleanUp() }
             guard let command = try Mesh.parseAsRoot(receiver.project.words) as? any ProjectCommand else {
                 throw CommandError(
                     "mesh \(receiver.project.words.first ?? "") does not accept a project on this host "
@@ -53,7 +53,7 @@ enum ReceivedCommand {
             try run(command.request, receiver)
         default:
             guard words.count == 2, words[0] == PreparedRun.subcommand else { return false }
-            RemoteCommand.endWithConnection()
+            RemoteCommand.exitOnDisconnect()
             try PreparedRun(savedAt: words[1]).execute()
         }
         return true
@@ -61,27 +61,31 @@ enum ReceivedCommand {
 
     private static func run(_ sent: ProjectRequest, _ receiver: ProjectReceiver) throws {
         var request: ProjectRequest = sent
-        let named: SentProject.Named = receiver.project.named
+        let named: SentProject.CommandLineFiles = receiver.project.named
         (request.files, request.selection.file, request.selection.envFile) = (
             named.files, named.composeFiles, named.envFiles
         )
-        let notes: String = try receiver.enter(request.paths).map { Table.sanitized($0) + "\n" }.joined()
+        let notes: String = try receiver.changeDirectory(request.paths).map { Table.sanitized($0) + "\n" }
+            .joined()
         // Keep the staging paths, so that they can be replaced by the permanent paths in the command's messages.
-        let staged: ReceivedProject = receiver.received
+        let staged: ReceivedProject = receiver.receivedProject
         var answer: CommandOutput
         do { answer = try request.answer(from: receiver) } catch let failure as CommandError {
             throw CommandError(
-                staged.installed(failure.what), fix: staged.installed(failure.fix), exitCode: failure.exitCode
+                staged.withInstalledPaths(failure.what), fix: staged.withInstalledPaths(failure.fix),
+                exitCode: failure.exitCode
             )
         } catch let failure as ConfigurationFailure {
-            answer = CommandOutput(text: "", exitCode: ExitCodes.own(2), warning: "\(failure)\n")
+            answer = CommandOutput(text: "", exitCode: ExitCodes.translated(2), warning: "\(failure)\n")
         }
         if request.verb == .plan, !request.isJSON {
             answer.text += notes.isEmpty ? "" : "\n" + notes
-        } else if request.verb == .apply, answer.exitCode != ExitCodes.own(2) {
+        } else if request.verb == .apply, answer.exitCode != ExitCodes.translated(2) {
             answer.warning += notes
         }
-        (answer.text, answer.warning) = (staged.installed(answer.text), staged.installed(answer.warning))
-        try answer.say()
+        (answer.text, answer.warning) = (
+            staged.withInstalledPaths(answer.text), staged.withInstalledPaths(answer.warning)
+        )
+        try answer.emit()
     }
 }

@@ -16,7 +16,7 @@ struct RemoteCommand {
     /// The environment variable that tells a remote command to exit when its ssh connection closes.
     private static let tiedVariable = "MESH_ENDS_WITH_SSH"
 
-    /// Whether another machine has sent this command. `endWithConnection` clears the variable.
+    /// Whether another machine has sent this command. `exitOnDisconnect` clears the variable.
     static let isReceived: Bool = getenv(tiedVariable) != nil
 
     let host: SSHHost
@@ -25,7 +25,7 @@ struct RemoteCommand {
     /// Runs the command remotely, and exits. Returns only for commands that must run locally, and that invoke other commands for
     /// their remote work.
     func run(_ command: any ParsableCommand) throws {
-        try RemoteCommand.refuseBinaryArguments()
+        try RemoteCommand.requireUTF8Arguments()
         if let restart = command as? Restart, let project = try ProjectNames(.current()),
             restart.names.isEmpty || restart.names.contains(where: { $0.hasPrefix(project.namespace + "/") })
         {
@@ -38,32 +38,35 @@ struct RemoteCommand {
         case let page as Page:
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
             try execute(
-                words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
+                words + ["--port", "\(port)"],
+                options: RemoteCommand.tunnelOptions("127.0.0.1:\(port)", to: port))
         case let exec as Exec: try run(exec)
         case let prune as PruneDocker where prune.project == nil:
             try execute(
-                words + [try ManagedNames.project().identity.writtenName], options: streams(readsInput: false)
+                words + [try ManagedNames.project().identity.writtenName],
+                options: sshStreamOptions(readsInput: false)
             )
         case is Stop where (command as? Stop)?.names.isEmpty == true,
             is Restart where (command as? Restart)?.names.isEmpty == true:
-            try execute(words + [try ManagedNames.wholeProject()], options: streams(readsInput: false))
+            try execute(
+                words + [try ManagedNames.projectPattern()], options: sshStreamOptions(readsInput: false))
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
             try execute(
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
-                options: streams(readsInput: false))
+                options: sshStreamOptions(readsInput: false))
         default:
             // Run commands that aren't mesh's locally, such as ArgumentParser's built-in help command.
             guard CommandList.all().contains(where: { $0.command == type(of: command) }) else { return }
             try execute(
                 words,
-                options: streams(
+                options: sshStreamOptions(
                     readsInput: command is Join || command is ImagePull
                         || words.contains("-")))
         }
     }
 
     /// Throws if an argument isn't valid UTF-8, because it would be altered on its way to the remote machine.
-    private static func refuseBinaryArguments() throws(CommandError) {
+    private static func requireUTF8Arguments() throws(CommandError) {
         for index in 1..<Int(CommandLine.argc) {
             guard let word = CommandLine.unsafeArgv[index], String(validatingCString: word) == nil else {
                 continue
@@ -96,7 +99,7 @@ struct RemoteCommand {
         var ssh = InputOfferSSHSession(offer)
         let code: Int32 = try SSHHost.withoutLoginOutput {
             SSHHost.exitCode(
-                of: try ssh.run(sshWords(words, variables: variables + [ssh.variable], options: ["-T"])))
+                of: try ssh.run(sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
         }
         if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfLoss(on: host.name) }
         exit(code)
@@ -104,14 +107,14 @@ struct RemoteCommand {
 
     /// Returns ssh's terminal and input options. A terminal merges output and errors, so the remote side gets one only if all
     /// three local streams are terminals.
-    private func streams(readsInput: Bool) -> [String] {
+    private func sshStreamOptions(readsInput: Bool) -> [String] {
         [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO].allSatisfy { isatty($0) == 1 }
             && tcgetpgrp(STDIN_FILENO) == getpgrp()
             ? ["-t"] : readsInput ? ["-T"] : ["-T", "-n"]
     }
 
     private func execute(_ words: [String], variables: [String] = [], options: [String]) throws -> Never {
-        let ssh: [String] = sshWords(words, variables: variables, options: options)
+        let ssh: [String] = sshArguments(words, variables: variables, options: options)
         guard options.contains("-T") else { ChildProcess.execute(ssh, environment: mesh_environment()) }
         exit(
             try SSHHost.withoutLoginOutput {
@@ -123,10 +126,10 @@ struct RemoteCommand {
             })
     }
 
-    private func sshWords(_ words: [String], variables: [String], options: [String]) -> [String] {
+    private func sshArguments(_ words: [String], variables: [String], options: [String]) -> [String] {
         // Lower ssh's log level, because it would otherwise print a message at the end of each terminal session.
         let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
-        return host.words(
+        return host.commandLine(
             ofMesh: words, variables: variables + RemoteCommand.variables(endingWithConnection: true),
             marksOutput: options.contains("-T"), options: options + quiet)
     }
@@ -150,7 +153,7 @@ struct RemoteCommand {
 
     // MARK: Port forwarding
 
-    private static func tunnel(_ place: String, to port: UInt16) -> [String] {
+    private static func tunnelOptions(_ place: String, to port: UInt16) -> [String] {
         ["-T", "-n", "-o", "ExitOnForwardFailure=yes", "-L", "\(place):127.0.0.1:\(port)"]
     }
 
@@ -177,7 +180,7 @@ struct RemoteCommand {
             let there: UInt16 = first + UInt16(index)
             words += ["--shown", "\(port.forwarded.address) \(port.port)"]
             words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
-            options += RemoteCommand.tunnel(port.endpointText, to: there)
+            options += RemoteCommand.tunnelOptions(port.endpointText, to: there)
         }
         try execute(words, options: options)
     }
@@ -185,32 +188,33 @@ struct RemoteCommand {
     // MARK: Projects
 
     func run(_ request: ProjectRequest) throws {
-        try RemoteCommand.refuseBinaryArguments()
+        try RemoteCommand.requireUTF8Arguments()
         if request.verb == .run { try runOnce(request) }
         let project = try RemoteProject(request, to: host, words: words)
-        if request.verb == .apply { NewerImages.noteUnsent(project.files.workloads, request) }
-        let attachment: Attachment? = request.attaches ? try Attachment(request, project.files) : nil
-        let (code, output): (Int32, [UInt8]) = try project.send() ?? (EarlierServer(project).send(), [])
+        if request.verb == .apply { DockerImageSync.noteUnsentImages(project.files.workloads, request) }
+        let attachment: AttachedSession? =
+            request.followsOutput ? try AttachedSession(request, project.files) : nil
+        let (code, output): (Int32, [UInt8]) = try project.send() ?? (LegacyRemoteHost(project).send(), [])
         try StandardOutput.write(output)
-        guard code == 0 else { throw ExitCode(ExitCodes.own(code)) }
+        guard code == 0 else { throw ExitCode(ExitCodes.translated(code)) }
         try attachment?.run()
     }
 
     private func runOnce(_ given: ProjectRequest) throws -> Never {
-        let options: [String] = given.has(.noTerminal) ? ["-T"] : streams(readsInput: true)
+        let options: [String] = given.has(.noTerminal) ? ["-T"] : sshStreamOptions(readsInput: true)
         guard let request = try RunPreparation.project(for: given, nil)?.request else {
             try execute(words, options: options)
         }
         let project = try RemoteProject(request, to: host, words: [])
         guard let (code, output) = try project.send() else {
-            let name: WorkloadName = try EarlierServer(project).unchangedWorkload()
+            let name: WorkloadName = try LegacyRemoteHost(project).unchangedWorkload()
             let place: [String] =
                 (request.has(.local) ? ["--local"] : []) + (request.host.map { ["--host", $0] } ?? [])
             try execute(
                 ["run"] + place + request.directories.arguments + [name.description] + request.command,
                 options: options)
         }
-        guard code == 0 else { exit(ExitCodes.own(code)) }
+        guard code == 0 else { exit(ExitCodes.translated(code)) }
         try execute(
             [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
     }
@@ -219,7 +223,7 @@ struct RemoteCommand {
 
     /// Arranges for this process to get SIGHUP when its ssh connection closes. Without a terminal, sshd sends no signal, so a
     /// command that writes nothing would keep running.
-    static func endWithConnection() {
+    static func exitOnDisconnect() {
         guard isReceived else { return }
         unsetenv(tiedVariable)
         guard isatty(STDOUT_FILENO) == 0 else { return }

@@ -21,16 +21,16 @@ struct RemoteProject {
     init(_ request: ProjectRequest, to host: SSHHost, words: [String]) throws {
         (self.host, self.request) = (host, request)
         let files = try AppliedFiles(
-            request.files, trustDomain: nil, selection: request.fullSelection, isForOtherHost: true)
+            request.files, trustDomain: nil, selection: request.selectionWithOverrides, isForOtherHost: true)
         self.files = files
         // Reject unsupported services before sending. Their files wouldn't be sent, and a host on release 0.3.0 would delete its
         // copies before rejecting them too.
-        if request.installsFiles { try files.compose?.refuse(isForOtherHost: true) }
+        if request.installsFiles { try files.compose?.validate(isForOtherHost: true) }
         var sender = try ProjectSender(
             files.workloads, compose: files.compose,
             otherFiles: (files.manifests?.files ?? []) + [files.alerts?.source].compactMap { $0 },
             named: try request.namedFiles(of: files.compose), words: words, runs: request.needsSecrets)
-        if request.verb == .restart { sender.dropSeeds() }
+        if request.verb == .restart { sender.omitInitialBindContent() }
         self.sender = sender
         for note in sender.notes { Notices.send(Table.sanitized(note) + "\n") }
     }
@@ -49,14 +49,16 @@ struct RemoteProject {
                 "warning: \(host.name) has an earlier release, so only up -d sends edits of mounted files\n")
         }
         let code: Int32 = try RemoteProject(request, to: host, words: []).send()?.exitCode ?? 1
-        guard code == 0 else { throw ExitCode(ExitCodes.own(code)) }
+        guard code == 0 else { throw ExitCode(ExitCodes.translated(code)) }
     }
 
     /// Sends the request and the files, and returns the command's exit code and output. Returns nil if the host has release
     /// 0.3.0, in which case nothing was sent.
     func send() throws -> (exitCode: Int32, output: [UInt8])? {
         var sent: Result<Void, any Error>?
-        let found: (exitCode: Int32, output: [UInt8])? = try host.exchange(ReceivedCommand.subcommand) {
+        let found: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(
+            ReceivedCommand.subcommand
+        ) {
             sent = write([request.encoded()], to: $0)
         }
         try sent?.get()
@@ -64,12 +66,12 @@ struct RemoteProject {
     }
 
     /// Sends the command's arguments with the project, as release 0.3.0 expects them.
-    func sendWords() throws -> Int32 {
+    func sendLegacyRequest() throws -> Int32 {
         let ssh = ChildProcess(
-            host.words(ofMesh: [ReceivedCommand.earlierSubcommand], options: ["-T", "-C"]))
+            host.commandLine(ofMesh: [ReceivedCommand.earlierSubcommand], options: ["-T", "-C"]))
         guard let (process, input) = ssh.spawn(piping: STDIN_FILENO) else { throw SSHHost.startFailure }
         var sent: Result<Void, any Error>?
-        SSHHost.fill(input) { sent = write([], to: $0) }
+        SSHHost.writeAndClose(input) { sent = write([], to: $0) }
         let code: Int32 = host.exitCode(ofProcess: process)
         try sent?.get()
         if code == 64, sent == nil {
@@ -100,10 +102,10 @@ struct RemoteProject {
 extension AppliedWorkload {
     /// Whether the workload reads files of the project that a user may edit.
     fileprivate var hasReadOnlyFiles: Bool {
-        !readFiles.isEmpty
+        !inputFiles.isEmpty
             || configuration.images.flatMap(\.volumes).contains { volume in
                 guard volume.isReadOnly, case .path(let path) = volume.source else { return false }
-                return !MountRoles.isOfHost(
+                return !MountRoles.isSystemPath(
                     path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
             }
     }

@@ -9,7 +9,7 @@ extension SSHHost {
     /// The marker that is printed directly before the remote command's own output.
     static let marker: String = "\u{1}mesh output\n"
 
-    var earlierRelease: CommandError {
+    var earlierReleaseError: CommandError {
         CommandError(
             "\(name) has an earlier release, which doesn't support this command; nothing was changed",
             fix: "use only the mesh commands and options of that release, or see mesh upgrade", exitCode: 64)
@@ -22,12 +22,14 @@ extension SSHHost {
     /// Runs a hidden subcommand on the remote host, with the data that `write` sends to the pipe as its input.
     ///
     /// - Returns: the exit code and the output. Nil if the host has release 0.3.0, in which case nothing was sent.
-    func exchange(_ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void)
+    func runHiddenSubcommand(
+        _ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void
+    )
         throws -> (exitCode: Int32, output: [UInt8])?
     {
         let ends: [Int32] = try SSHHost.pipe()
         defer { close(ends[0]) }
-        let words: [String] = words(
+        let words: [String] = commandLine(
             ofMesh: [subcommand],
             variables: RemoteCommand.variables(endingWithConnection: endsWithConnection),
             probe: ReceivedCommand.probeOption, marksOutput: true, options: ["-T", "-C"])
@@ -42,13 +44,13 @@ extension SSHHost {
             let code: Int32 = exitCode(ofProcess: process)
             return code == 64 ? nil : (code == 0 ? 1 : code, [])
         }
-        SSHHost.fill(input, write)
+        SSHHost.writeAndClose(input, write)
         let output: [UInt8] = FileBytes.read(ends[0], upTo: 1 << 30) ?? []
         return (exitCode(ofProcess: process), output)
     }
 
     /// Calls `write` with SIGPIPE ignored, because the pipe's reader may exit early, and then closes the pipe.
-    static func fill(_ pipe: Int32, _ write: (Int32) -> Void) {
+    static func writeAndClose(_ pipe: Int32, _ write: (Int32) -> Void) {
         let former: sig_t? = signal(SIGPIPE, SIG_IGN)
         write(pipe)
         close(pipe)
@@ -76,7 +78,7 @@ extension SSHHost {
                 let count: Int = read(ends[0], &buffer, buffer.count)
                 if count < 0, errno == EINTR { continue }
                 guard count > 0 else { return 0 }
-                if ExitCodes.result(of: { try StandardOutput.write(Array(buffer[..<count])) }) != 0 {
+                if ExitCodes.exitCode(of: { try StandardOutput.write(Array(buffer[..<count])) }) != 0 {
                     return 1
                 }
             }

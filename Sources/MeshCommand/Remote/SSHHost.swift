@@ -16,7 +16,7 @@ struct SSHHost {
     var options: [String] = []
 
     /// Returns the host that `MESH_HOST` names, or nil if the variable isn't set.
-    static func named() throws(CommandError) -> SSHHost? {
+    static func fromEnvironment() throws(CommandError) -> SSHHost? {
         guard let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty else { return nil }
         guard text.hasPrefix("ssh://") else {
             throw CommandError(
@@ -58,7 +58,7 @@ struct SSHHost {
     }
 
     /// Returns an ssh command line for this host, without a remote command.
-    func words(options further: [String]) -> [String] {
+    func commandLine(options further: [String]) -> [String] {
         // Enable keepalive probes, because a broken connection would otherwise hang for hours.
         [program, "-o", "ServerAliveInterval=10"] + (port.map { ["-p", "\($0)"] } ?? []) + options + further
             + ["--", name]
@@ -70,17 +70,17 @@ struct SSHHost {
         #"for w do w=$(printf %bx "$w"); shift; set -- "$@" "${w%x}"; done; w=$1; shift; eval "$w""#
 
     /// Returns the ssh command line that runs an `sh` script on the remote host, regardless of the login shell.
-    func words(_ script: String, _ arguments: [String] = [], options: [String] = ["-T"]) -> [String] {
+    func commandLine(_ script: String, _ arguments: [String] = [], options: [String] = ["-T"]) -> [String] {
         let whole = "PATH=$PATH:$HOME/.local/bin:/usr/local/bin:/usr/sbin:/sbin; " + script
-        let encoded: [String] = ([whole] + arguments).map(SSHHost.encoded)
-        return words(options: options) + [
+        let encoded: [String] = ([whole] + arguments).map(SSHHost.shellEncoded)
+        return commandLine(options: options) + [
             "exec sh -c '\(SSHHost.decoder)' sh " + encoded.joined(separator: " ")
         ]
     }
 
     /// Quotes an argument for any login shell. Special bytes become octal escapes, because even inside single quotes fish
     /// interprets backslashes, and csh interprets `!` and newlines.
-    static func encoded(_ word: String) -> String {
+    static func shellEncoded(_ word: String) -> String {
         let parts: [String] = word.utf8.map { byte in
             guard !(0x20...0x7E).contains(byte) || "\\'!".utf8.contains(byte) else {
                 return String(Unicode.Scalar(byte))
@@ -96,7 +96,7 @@ struct SSHHost {
     /// - Parameters:
     ///   - marksOutput: whether to print `marker` before mesh's output.
     ///   - probe: an option with which mesh is run first as a test. If that fails, the exit code is 64 and nothing is printed.
-    func words(
+    func commandLine(
         ofMesh arguments: [String], variables: [String] = [], probe: String? = nil, marksOutput: Bool = false,
         options: [String]
     )
@@ -108,7 +108,7 @@ struct SSHHost {
             command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it with mesh hosts add" >&2; exit 127; }; \
             trap : INT QUIT; unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
             """
-        return words(script, variables + ["mesh"] + arguments, options: options)
+        return commandLine(script, variables + ["mesh"] + arguments, options: options)
     }
 
     /// The exit code that a shell would give for a wait status.

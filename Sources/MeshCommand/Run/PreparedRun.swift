@@ -99,7 +99,7 @@ struct PreparedRun {
 
     func execute() throws -> Never {
         do {
-            guard let host = run.host else { try executeHere() }
+            guard let host = run.host else { try executeLocally() }
             var order = ProgramExecRequest(words: command.map { Array($0.utf8) })
             order.hasTerminal = allowsTerminal && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
             order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
@@ -112,7 +112,7 @@ struct PreparedRun {
         }
     }
 
-    private func executeHere() throws -> Never {
+    private func executeLocally() throws -> Never {
         guard let spec = run.spec, let given = spec.decodedConfiguration else {
             throw CommandError(
                 "cannot read the config of \(run.name)", fix: "install the same mesh version on all hosts")
@@ -121,7 +121,7 @@ struct PreparedRun {
         configuration.hasInit = spec.hasInit
         if isSent { try receiveFiles(of: spec) }
         let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths) ?? spec).mounts
-        if let variable = binds(of: configuration, among: mounts).environmentEntry {
+        if let variable = localBindMounts(of: configuration, among: mounts).environmentEntry {
             putenv(strdup(variable))
         }
         if isSent, !spec.images.isEmpty {
@@ -188,7 +188,7 @@ struct PreparedRun {
     }
 
     /// Returns the service's bind mounts whose data or files are stored on this host, possibly somewhere other than their source paths.
-    private func binds(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
+    private func localBindMounts(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
         configuration.image.volumes.compactMap { volume in
             guard case .path(let path) = volume.source else { return nil }
             let found: [Mount] = mounts.filter { mount in

@@ -70,7 +70,7 @@ struct Run: ProjectCommand {
         // Check for unsupported compose options, because the parser treats an unknown option before the service name as part of
         // the command.
         if command.first?.hasPrefix("-") == true,
-            let refusal = ComposeVerb.run.refusal(
+            let refusal = ComposeSubcommand.run.unsupportedOptionError(
                 among: Array(CommandLine.arguments.prefix { $0 != service }))
         {
             throw ValidationError(refusal.description)

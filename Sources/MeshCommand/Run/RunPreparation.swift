@@ -38,7 +38,7 @@ final class RunPreparation: ProjectSource {
     private static func findProject(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws
         -> RequestedProject?
     {
-        guard (try? ComposeDirectory.named(given.files, given.selection)) != nil else { return nil }
+        guard (try? ComposeDirectory.filesToApply(given.files, given.selection)) != nil else { return nil }
         let service: String = given.services[0]
         var project = try RequestedProject(given, receiver)
         if let profiles = project.files.compose?.plan.missingProfiles(of: service), !profiles.isEmpty {
@@ -47,7 +47,7 @@ final class RunPreparation: ProjectSource {
             project = try RequestedProject(request, receiver)
         }
         if project.files.service(called: service) != nil {
-            try project.files.compose?.refuse(isForOtherHost: SSHHost.named() != nil)
+            try project.files.compose?.validate(isForOtherHost: SSHHost.fromEnvironment() != nil)
             return project
         }
         if let file = given.selection.file.first {
@@ -59,21 +59,21 @@ final class RunPreparation: ProjectSource {
         }
         // Throw if the file defines the service but mesh can't run it, so that the name doesn't resolve to another project's workload.
         if try ProjectNames(given.paths)?.workload(called: service) != nil {
-            try project.files.compose?.refuse()
+            try project.files.compose?.validate()
         }
         return nil
     }
 
     func prepare() throws -> PreparedRun {
         if let project, let workload = project.files.service(called: service) {
-            try project.files.refuseEscapes(paths)
-            try LocalEngine(request).refuseForeignVolumes(of: [workload], in: project.files.compose)
+            try project.files.rejectSymlinkEscapes(paths)
+            try DockerConflictCheck(request).rejectForeignVolumes(of: [workload], in: project.files.compose)
             if let compose = project.files.compose,
                 !request.has(.deps) || workload.configuration.needs.isEmpty
             {
-                try MoveIn.refuseBeside(compose, request)
+                try DockerImport.checkDockerConflict(compose, request)
             }
-            try NewerImages(request, project.files).bring(
+            try DockerImageSync(request, project.files).prepareImages(
                 for: [workload], among: project.files.workloads, received: project.received)
             if request.has(.deps) { try startDependencies(of: workload, in: project) }
         }
@@ -89,7 +89,7 @@ final class RunPreparation: ProjectSource {
     private func startDependencies(of workload: AppliedWorkload, in project: RequestedProject) throws {
         let needs: [StartDependency] = workload.configuration.needs
         guard !needs.isEmpty || request.has(.removeOrphans) else { return }
-        let answer: CommandOutput = try ProjectApplication(project, meeting: needs).answer()
+        let answer: CommandOutput = try ProjectApplier(project, meeting: needs).answer()
         Notices.send(answer.warning + answer.text)
         guard answer.exitCode == 0 else {
             throw CommandError(
@@ -101,21 +101,21 @@ final class RunPreparation: ProjectSource {
     // MARK: ProjectSource conformance
 
     func intent() throws -> Intent {
-        var run: RunIntent = try project.map(fromFile) ?? RunIntent(try managedWorkload(), of: nil)
+        var run: RunIntent = try project.map(intentFromFile) ?? RunIntent(try managedWorkload(), of: nil)
         (run.hasCommand, run.host, run.isLocal) = (
             !request.command.isEmpty, request.host, request.has(.local)
         )
         return .run(run)
     }
 
-    private func fromFile(_ project: RequestedProject) throws -> RunIntent {
+    private func intentFromFile(_ project: RequestedProject) throws -> RunIntent {
         var files: AppliedFiles = project.files
         // Resolve the image digest and the mount roles if the run may go to another host, which needs them.
         if let name = files.service(called: service)?.spec.workload,
             project.received != nil || DomainHosts.connectIfRunning(paths) != nil
                 || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
         {
-            try files.takeImages(in: paths, pulling: [name])
+            try files.resolveImages(in: paths, pulling: [name])
             try files.assignRoles(paths)
         }
         guard let workload = files.service(called: service) else {
@@ -148,11 +148,11 @@ final class RunPreparation: ProjectSource {
         return AppliedWorkload(spec: spec, configuration: configuration)
     }
 
-    func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
+    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
         switch operation {
         case .installFiles:
             try project?.install()
-            try project?.files.refuseEscapes(paths)
+            try project?.files.rejectSymlinkEscapes(paths)
         case .writeFiles(let names): try project?.writeFiles(of: names)
         case .runOnce(let run): planned = run
         default: preconditionFailure("unexpected operation in a run")

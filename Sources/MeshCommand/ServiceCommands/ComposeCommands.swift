@@ -40,8 +40,8 @@ struct Up: ProjectCommand {
         request.set([
             .policy: [pull], .scale: scale, .waitTimeout: waitTimeout.list, .timeout: stop.timeout.list,
         ])
-        replacement.fill(&request)
-        attachment.fill(&request)
+        replacement.apply(&request)
+        attachment.apply(&request)
         docker.fill(&request)
         return request
     }

@@ -36,7 +36,7 @@ struct Cp: ParsableCommand {
         var copy = try FileCopy(from: source, to: destination)
         (copy.followsLink, copy.keepsOwners) = (followLink, archive)
         copy.execOptions = (hosts.host.map { ["--host", $0] } ?? []) + directories.arguments
-        let name: String = CopyEnd(source).workload ?? CopyEnd(destination).workload ?? ""
+        let name: String = CopyLocation(source).workload ?? CopyLocation(destination).workload ?? ""
         guard all, copy.destination.workload != nil else {
             return try copy.run(at: [name + (index.map { ".\($0)" } ?? "")])
         }
@@ -45,6 +45,6 @@ struct Cp: ParsableCommand {
         let selection = ServiceRequest(
             ProjectRequest(verb: .ps, directories: directories.value),
             ProjectOutline(ProjectIdentity(writtenName: workload.namespace)))
-        try copy.run(at: try selection.instances(of: selection.outline.selected([workload.name])[0]))
+        try copy.run(at: try selection.instances(of: selection.outline.selectedServices([workload.name])[0]))
     }
 }

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 /// A source or a destination of `mesh cp`.
-struct CopyEnd {
+struct CopyLocation {
     /// The workload that contains the path, or nil for a local path.
     var workload: String?
     let path: String
@@ -35,8 +35,8 @@ struct CopyEnd {
 }
 
 struct FileCopy {
-    private let source: CopyEnd
-    let destination: CopyEnd
+    private let source: CopyLocation
+    let destination: CopyLocation
     private let title: (source: String, destination: String)
     var followsLink: Bool = false
     var keepsOwners: Bool = false
@@ -46,7 +46,7 @@ struct FileCopy {
 
     init(from source: String, to destination: String) throws(CommandError) {
         (self.source, self.destination, title) = (
-            CopyEnd(source), CopyEnd(destination), (source, destination)
+            CopyLocation(source), CopyLocation(destination), (source, destination)
         )
         guard (self.source.workload == nil) != (self.destination.workload == nil) else {
             throw CommandError(
@@ -65,18 +65,20 @@ struct FileCopy {
                 fix: "choose one with --index")
         }
         for instance in instances {
-            var (from, to): (CopyEnd, CopyEnd) = (source, destination)
+            var (from, to): (CopyLocation, CopyLocation) = (source, destination)
             if from.workload == nil { to.workload = instance } else { from.workload = instance }
             try run(from, to)
         }
     }
 
-    private func run(_ named: CopyEnd, _ to: CopyEnd) throws {
-        if named.isStream { return try check([try process(.unpack, in: to.path, at: to).run() ?? -1]) }
+    private func run(_ named: CopyLocation, _ to: CopyLocation) throws {
+        if named.isStream {
+            return try checkExitStatuses([try tarProcess(.unpack, in: to.path, at: to).run() ?? -1])
+        }
         // Resolve the source link here, because tar's own option would also follow all links inside the directory.
-        let from: CopyEnd =
+        let from: CopyLocation =
             followsLink && named.workload == nil && named.name != nil
-            ? CopyEnd(FilePath.resolved(named.path)) : named
+            ? CopyLocation(FilePath.resolved(named.path)) : named
         var options = TarFilter.Options(name: from.name.map { Array($0.utf8) })
         options.hasBareNames = hasBareNames && to.isStream
         guard try !named.path.hasSuffix("/") || self.isDirectory(from.path, at: from) else {
@@ -96,16 +98,16 @@ struct FileCopy {
         let name: String? = isDirectory ? named.name : to.name
         if !isDirectory || name != from.name { options.newName = name.map { Array($0.utf8) } }
         if to.workload == nil {
-            FileCopy.protect(directory, &options)
+            FileCopy.applySafetyRules(directory, &options)
         } else if isDirectory, FileStatus(from.path, followsLink: from.name == nil)?.isDirectory == true {
             let exists: Bool = try name.map { try self.isDirectory("\(to.path)/\($0)", at: to) } ?? true
             options.hasDirectory = { exists && $0.count == (from.name == nil ? 0 : 1) }
         }
-        try copy(from, options, to: try process(.unpack, in: directory, at: to))
+        try copy(from, options, to: try tarProcess(.unpack, in: directory, at: to))
     }
 
     /// Sets the safety rules for files that are copied from a workload into a local directory.
-    private static func protect(_ directory: String, _ options: inout TarFilter.Options) {
+    private static func applySafetyRules(_ directory: String, _ options: inout TarFilter.Options) {
         options.dropsPrivileges = true
         func kind(of path: TarFilter.Path) -> mode_t? {
             let bytes: [UInt8] = Array(([Array(directory.utf8)] + path).joined(separator: "/".utf8))
@@ -123,16 +125,16 @@ struct FileCopy {
         }
     }
 
-    private func isDirectory(_ path: String, at end: CopyEnd) throws -> Bool {
+    private func isDirectory(_ path: String, at end: CopyLocation) throws -> Bool {
         guard end.workload != nil else { return FileStatus(path)?.isDirectory == true }
-        return try process(.test, in: path, at: end).run() == 0
+        return try tarProcess(.test, in: path, at: end).run() == 0
     }
 
     /// Packs the source, and pipes it through the filter.
     ///
     /// - Parameter writer: the process that unpacks the stream, or nil to write it to standard output.
-    private func copy(_ from: CopyEnd, _ options: TarFilter.Options, to writer: ChildProcess?) throws {
-        let reader: ChildProcess = try process(.pack, in: from.parent, at: from)
+    private func copy(_ from: CopyLocation, _ options: TarFilter.Options, to writer: ChildProcess?) throws {
+        let reader: ChildProcess = try tarProcess(.pack, in: from.parent, at: from)
         let packing: (process: pid_t, pipe: Int32) = try FileCopy.start(reader, piping: STDOUT_FILENO)
         let unpacking: (process: pid_t, pipe: Int32)? = try writer.map {
             try FileCopy.start($0, piping: STDIN_FILENO)
@@ -163,7 +165,7 @@ struct FileCopy {
                 Table.sanitized("\(title.source) was not copied completely: \(refusal.reason)"),
                 fix: "check both paths; add /. to copy a directory's content; -L copies the target of a link")
         }
-        try check(statuses + [isWritten && end != nil ? 0 : -1])
+        try checkExitStatuses(statuses + [isWritten && end != nil ? 0 : -1])
         if let device = filter.skipped.first {
             throw CommandError(
                 Table.sanitized("devices such as \(device) weren't copied"),
@@ -180,7 +182,7 @@ struct FileCopy {
         return started
     }
 
-    private func process(_ action: FileTransfer.Action, in directory: String, at end: CopyEnd) throws
+    private func tarProcess(_ action: FileTransfer.Action, in directory: String, at end: CopyLocation) throws
         -> ChildProcess
     {
         var transfer = FileTransfer(action, in: directory)
@@ -205,7 +207,7 @@ struct FileCopy {
             descriptors: input)
     }
 
-    private func check(_ statuses: [Int32]) throws(CommandError) {
+    private func checkExitStatuses(_ statuses: [Int32]) throws(CommandError) {
         guard statuses.contains(where: { $0 != 0 }) else { return }
         guard statuses.map(SSHHost.exitCode).contains(127) else {
             throw CommandError("\(title.source) was not copied completely", fix: "see the message above")

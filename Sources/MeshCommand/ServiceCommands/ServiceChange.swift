@@ -23,7 +23,9 @@ final class ServiceChange: ProjectSource {
                 "none of the files is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
                 exitCode: 2)
         }
-        if [.down, .start].contains(project.request.verb) { try compose.refuseOutsiders(in: project.paths) }
+        if [.down, .start].contains(project.request.verb) {
+            try compose.checkProjectNameCollision(in: project.paths)
+        }
         (self.project, self.compose) = (project, compose)
     }
 
@@ -32,10 +34,11 @@ final class ServiceChange: ProjectSource {
         if request.verb == .build { return try build() }
         var executor: PlanExecutor = request.executor(source: self)
         try executor.run(try intent())
-        var answer: CommandOutput = executor.answer(json: request.isJSON)
+        var answer: CommandOutput = executor.output(json: request.isJSON)
         answer.warning += removedVolumes.warning
         guard request.verb == .down, answer.exitCode == 0 else { return answer }
-        let services: [ProjectOutline.Service] = try ProjectOutline(compose).selected(request.services)
+        let services: [ProjectOutline.Service] = try ProjectOutline(compose).selectedServices(
+            request.services)
         let images: String = try ServiceControl.removeImages(of: services, request)
         if !request.isJSON { answer.text += removedVolumes.text + images }
         let left: [String] =
@@ -51,7 +54,7 @@ final class ServiceChange: ProjectSource {
         return answer
     }
 
-    private func chosen(withNeeds: Bool) throws -> [AppliedWorkload] {
+    private func selectedWorkloads(withNeeds: Bool) throws -> [AppliedWorkload] {
         try project.files.workloads(of: request.services, withNeeds: withNeeds)
     }
 
@@ -65,8 +68,10 @@ final class ServiceChange: ProjectSource {
         let unnamed = Set(outline.services.filter(\.hasUnnamedImage).map(\.image))
         let store = ImageStore(paths: project.paths)
         let wanted = Set(
-            try chosen(withNeeds: request.has(.includeDeps)).compactMap(\.compose).flatMap(\.services)
-                .filter { $0.pulling != .never }.map(\.configuration.image.name)
+            try selectedWorkloads(withNeeds: request.has(.includeDeps)).compactMap(\.compose).flatMap(
+                \.services
+            )
+            .filter { $0.pulling != .never }.map(\.configuration.image.name)
         ).subtracting(unnamed.union([""])).filter {
             request.value(.policy) != "missing" || (try? ImageName(parsing: $0)).flatMap(store.image) == nil
         }
@@ -87,34 +92,35 @@ final class ServiceChange: ProjectSource {
     }
 
     private func build() throws -> CommandOutput {
-        try project.files.refuseEscapes(project.paths)
-        try compose.refuse()
-        let built: [AppliedWorkload] = try chosen(withNeeds: request.has(.withDependencies)).filter {
+        try project.files.rejectSymlinkEscapes(project.paths)
+        try compose.validate()
+        let built: [AppliedWorkload] = try selectedWorkloads(withNeeds: request.has(.withDependencies)).filter
+        {
             $0.compose?.services.contains { $0.build != nil } == true
         }
         guard !request.has(.diff) else {
             return CommandOutput(text: built.map { "dry run: build \($0.spec.workload)\n" }.joined())
         }
-        var needs = ComposeNeeds(
+        var needs = ComposePrerequisites(
             paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received)
-        needs.refreshBase = NewerImages(request, project.files).takeBase
-        try needs.bringImages(built, among: project.files.workloads)
-        var outcomes = ManagedOutcomes()
+        needs.refreshBase = DockerImageSync(request, project.files).importBaseImage
+        try needs.pullAndBuildImages(built, among: project.files.workloads)
+        var outcomes = WorkloadOutcomes()
         for workload in built {
             outcomes.add(workload.spec.workload, OutcomeText("image is ready", json: "has its image"))
         }
-        return outcomes.answer(json: request.isJSON)
+        return outcomes.output(json: request.isJSON)
     }
 
     // MARK: ProjectSource conformance
 
     func intent() throws -> Intent {
-        let names: [WorkloadName] = try chosen(withNeeds: false).map(\.spec.workload)
+        let names: [WorkloadName] = try selectedWorkloads(withNeeds: false).map(\.spec.workload)
         var options: LifecycleOptions = request.lifecycle
         guard request.verb == .down else {
             if project.received == nil { options.checkout = FilePath.directory(of: compose.source) }
             return .start(
-                try chosen(withNeeds: true).map(\.spec.workload),
+                try selectedWorkloads(withNeeds: true).map(\.spec.workload),
                 named: request.services.isEmpty ? [] : Set(names), options)
         }
         let volumes: [String] = compose.plan.project.namedVolumes.filter {
@@ -123,11 +129,11 @@ final class ServiceChange: ProjectSource {
         .map { "\(compose.plan.namespace)/\($0.meshName)" }
         if request.has(.removeOrphans) { options.endsRunsIn = compose.plan.namespace }
         return .down(
-            names + (request.has(.removeOrphans) ? compose.departed(in: project.paths) : []),
+            names + (request.has(.removeOrphans) ? compose.removedServices(in: project.paths) : []),
             volumes: volumes, options)
     }
 
-    func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws {
+    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
         guard case .removeData(let volumes) = operation else {
             preconditionFailure("unexpected operation in mesh \(request.verb)")
         }

@@ -23,7 +23,7 @@ struct ReplacementOptions: ParsableArguments {
     @Flag(name: [.customShort("V"), .long], help: RequestOption.renewAnonVolumes.help) var renewAnonVolumes:
         Bool = false
 
-    func fill(_ request: inout ProjectRequest) {
+    func apply(_ request: inout ProjectRequest) {
         request.set([
             .noDeps: noDeps, .forceRecreate: forceRecreate, .alwaysRecreateDeps: alwaysRecreateDeps,
             .noRecreate: noRecreate,
@@ -42,7 +42,7 @@ struct AttachOptions: ParsableArguments {
     @Flag(help: RequestOption.noLogPrefix.help) var noLogPrefix: Bool = false
     @Flag(help: RequestOption.timestamps.help) var timestamps: Bool = false
 
-    func fill(_ request: inout ProjectRequest) {
+    func apply(_ request: inout ProjectRequest) {
         request.set([
             .abortOnExit: abortOnContainerExit, .abortOnFailure: abortOnContainerFailure,
             .attachDependencies: attachDependencies,

@@ -8,15 +8,15 @@ import Workloads
 
 /// A command that produces its whole output once, and then exits.
 protocol Command: ParsableCommand {
-    func answer() throws -> CommandOutput
+    func makeOutput() throws -> CommandOutput
 }
 
 extension Command {
-    func run() throws { try answer().say() }
+    func run() throws { try makeOutput().emit() }
 }
 
 extension CommandOutput {
-    func say() throws {
+    func emit() throws {
         if !warning.isEmpty { StandardError.write(warning) }
         try StandardOutput.write(Array(text.utf8))
         if exitCode != 0 { throw ExitCode(exitCode) }
@@ -35,7 +35,7 @@ struct FoldOptions: ParsableArguments {
     @Flag(name: .shortAndLong, help: "Also show mesh's system workloads, which are hidden in a terminal.")
     var all = false
 
-    func folds(_ workload: String) -> Bool {
+    func hides(_ workload: String) -> Bool {
         !all && workload.hasPrefix("mesh/") && isatty(STDOUT_FILENO) == 1
     }
 

@@ -13,7 +13,7 @@ enum ExitCodes {
     nonisolated(unsafe) static var followCompose: Bool = false
 
     /// Runs a command, prints its error, and returns its exit code.
-    static func result(of body: () throws -> Void) -> Int32 {
+    static func exitCode(of body: () throws -> Void) -> Int32 {
         if getenv(composeVariable) != nil {
             followCompose = true
             unsetenv(composeVariable)
@@ -23,10 +23,10 @@ enum ExitCodes {
             return 0
         } catch let failure as CommandError {
             printError("mesh: \(failure)")
-            return own(failure.exitCode)
+            return translated(failure.exitCode)
         } catch let failure as ConfigurationFailure {
             printError("\(failure)")
-            return own(2)
+            return translated(2)
         } catch {
             guard Mesh.exitCode(for: error) == .validationFailure, !(error is ExitCode) else {
                 Mesh.exit(withError: error)
@@ -35,7 +35,7 @@ enum ExitCodes {
             printError(
                 "mesh: \(message.hasPrefix("Error: ") ? String(message.dropFirst("Error: ".count)) : message)"
             )
-            return own(64)
+            return translated(64)
         }
     }
 
@@ -48,5 +48,7 @@ enum ExitCodes {
 
     /// Converts one of mesh's exit codes to 1 if `followCompose` is set. 0 is kept, and so are 126 and 127, which concern the
     /// user's program.
-    static func own(_ code: Int32) -> Int32 { followCompose && ![0, 126, 127].contains(code) ? 1 : code }
+    static func translated(_ code: Int32) -> Int32 {
+        followCompose && ![0, 126, 127].contains(code) ? 1 : code
+    }
 }

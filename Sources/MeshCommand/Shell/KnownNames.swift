@@ -30,10 +30,10 @@ struct KnownNames {
         self.names = names
     }
 
-    func has(_ name: WorkloadName) -> Bool { names.contains(name.description) }
+    func contains(_ name: WorkloadName) -> Bool { names.contains(name.description) }
 
     /// Returns whether the pattern matches any known workload.
-    func has(_ pattern: IdentityPattern) -> Bool {
+    func contains(_ pattern: IdentityPattern) -> Bool {
         names.contains { name in
             let parts = name.split(separator: "/").map(String.init)
             guard parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) else {

@@ -12,9 +12,9 @@ enum LeadingOptions {
 
     /// Moves the leading options after a subcommand that reads compose files. For other subcommands, exports them as compose's
     /// environment variables instead.
-    static func moved(in given: [String]) throws(CommandError) -> [String] {
+    static func normalized(in given: [String]) throws(CommandError) -> [String] {
         guard let first = given.first, first.hasPrefix("-"), !["-h", "--help", "--version"].contains(first),
-            ComposeVerb.leadingOptions.contains(where: { option in
+            ComposeSubcommand.leadingOptions.contains(where: { option in
                 option.names.contains { first.hasPrefix(($0.count == 1 ? "-" : "--") + $0) }
             })
         else { return given }
@@ -33,7 +33,7 @@ enum LeadingOptions {
             }
             return [verb] + options + words.dropFirst()
         }
-        request.selection = try request.takeSelection()
+        request.selection = try request.extractSelection()
         let files: [String] = request.selection.file
         if let name = request.selection.projectName ?? (try? request.readCompose())?.plan.project.name {
             setenv("COMPOSE_PROJECT_NAME", name, 1)

@@ -16,7 +16,7 @@ enum UnknownCommand {
                     $0._commandName == word || $0.configuration.aliases.contains(word)
                 })
             else {
-                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? meant(by: word, after: path)
+                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? suggestion(by: word, after: path)
                 return CommandError("\"\(word)\" is not a \(text(path)) command", fix: fix, exitCode: 64)
             }
             command = next
@@ -28,7 +28,7 @@ enum UnknownCommand {
     private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
 
     /// Suggests the intended command: a synonym in this group, the same command in another group, or a correction of a typo.
-    private static func meant(by word: String, after path: [String]) -> String {
+    private static func suggestion(by word: String, after path: [String]) -> String {
         let commands: [[String]] = CommandList.all().map(\.words)
         let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
         let others = commands.filter { $0.last == word }

@@ -21,7 +21,7 @@ struct SiteList: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         SiteList.answer(
             try RunnerClient.connectIfWorkloadsExist(options.directories.value).map {
                 try SiteReport($0).rows
@@ -79,7 +79,7 @@ struct SiteRenew: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
         guard HostPeer.local(options.directories.paths)?.mayRunEverything ?? true else {
             throw SiteRenewal.withoutKeys
@@ -112,7 +112,7 @@ struct SiteAuthority: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let directories = options.directories
         let store = try SiteStore(directories.paths)
         guard let root = store[.authority] else {

@@ -29,7 +29,7 @@ struct Split: Command {
         guard !clear || shares.isEmpty else { throw ValidationError("--clear can't be combined with shares") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = try WorkloadName(argument: workload)
         let given = try SplitGrammar.shares(shares)
@@ -100,5 +100,5 @@ enum SplitGrammar {
 
 extension TrafficSplit {
     /// The shares as `VERSION=WEIGHT` arguments for `mesh policy split`.
-    var words: String { shares.map { "\($0.version)=\($0.weight)" }.joined(separator: " ") }
+    var argumentText: String { shares.map { "\($0.version)=\($0.weight)" }.joined(separator: " ") }
 }

@@ -37,11 +37,12 @@ struct SplitReport {
         }
         // Drop the timestamp's final `Z`, so that the string comparison includes flows opened within the same second.
         if let split {
-            count(since: String(WallTime.rfc3339(seconds: Int(split.since.seconds)).dropLast()), paths)
+            countOpenedFlows(
+                since: String(WallTime.rfc3339(seconds: Int(split.since.seconds)).dropLast()), paths)
         }
     }
 
-    private mutating func count(since: String, _ paths: MeshPaths) {
+    private mutating func countOpenedFlows(since: String, _ paths: MeshPaths) {
         var counts = opened
         _ = StoredRecords.all(in: paths).forEachLine { _, bytes in
             guard let line = RecordLine(bytes), line.isEqual(line.event, "open"),

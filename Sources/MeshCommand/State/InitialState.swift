@@ -19,7 +19,7 @@ struct InitialState {
     /// Writes `contents` to the new replica's log.
     ///
     /// - Parameter parent: the parent of the replica's directory.
-    func write(_ contents: StateContents, to log: inout StateLogRun, beneath parent: String) throws {
+    func write(_ contents: StateContents, to log: inout SynchronousStateLog, beneath parent: String) throws {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         let seed = UInt64.random(in: .min ... .max)
         let name: [UInt8]
@@ -36,16 +36,16 @@ struct InitialState {
             } catch {
                 throw CommandError("cannot read the state: \(error)", fix: "update mesh")
             }
-            try log.take(taken)
+            try log.writeAndClose(taken)
         }
         guard kind == .strong else { return try take(0) }
         _ = try RaftGroupFile.createGroup(in: parent, take)
     }
 }
 
-extension StateLogRun {
+extension SynchronousStateLog {
     /// Writes all contents, and closes the log cleanly.
-    mutating func take(_ contents: StateContents) throws(CommandError) {
+    mutating func writeAndClose(_ contents: StateContents) throws(CommandError) {
         if !contents.chunks.isEmpty { try restore(contents.chunks) }
         for record in contents.records { try append(record.payload, type: record.type) }
         try close()
@@ -54,7 +54,7 @@ extension StateLogRun {
 
 extension StateGroup {
     /// Returns the replica group recorded in a workload's state files of this kind, in this host's trust domain.
-    static func files(
+    static func expected(
         of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
     ) throws(CommandError) -> StateGroup {
         guard FileStatus(paths.trustBundleFile) != nil else {

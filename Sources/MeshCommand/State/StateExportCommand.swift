@@ -25,8 +25,8 @@ struct StateExportCommand: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
-        let slot = try StateSubject(subject, in: options.directories.paths).slot()
+    func makeOutput() throws -> CommandOutput {
+        let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
         // Verify that the directory holds a state store before locking it, because it may be any directory, and locking creates a
         // file and restricts its mode.
         guard try StateReport(reading: slot).group != nil else {

@@ -48,13 +48,13 @@ struct StateImportCommand: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let workload = try StateSubject(subject, in: paths).workload()
         let contents = try StateExportFile.read(file)
         let kind = consistency ?? contents.kind
-        let group = try StateGroup.files(of: workload, kind, paths)
-        let home = try StateGroup.files(of: workload, contents.kind, paths)
+        let group = try StateGroup.expected(of: workload, kind, paths)
+        let home = try StateGroup.expected(of: workload, contents.kind, paths)
         guard adopt || contents.group == home else {
             throw CommandError(
                 "\(file) is the state of another workload or trust domain, group \(contents.group)",
@@ -66,14 +66,15 @@ struct StateImportCommand: Command {
                 "\(directory) already contains a state, or files from a failed import",
                 fix: "move the directory away, or start the workload to use that state", exitCode: 2)
         }
-        var log = try StateLogRun("\(directory)/slot-0", StateLogConfiguration(group: group, fsync: .none))
+        var log = try SynchronousStateLog(
+            "\(directory)/slot-0", StateLogConfiguration(group: group, fsync: .none))
         var taken = contents
         if kind == .strong || contents.kind == .strong || withoutUsers {
             try InitialState(kind: kind, files: group, hasUsers: !withoutUsers).write(
                 contents, to: &log, beneath: directory)
         } else {
             if writesAsNew { taken = try renewed(contents, log.directory) }
-            try log.take(taken)
+            try log.writeAndClose(taken)
         }
         let json = JSON.object([
             "folder": .text("\(directory)/slot-0"), "records": .number(String(taken.records.count)),

@@ -23,7 +23,7 @@ struct StateInit: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let workload = try StateSubject(subject, in: paths).workload()
         let directory = paths.stateDataDirectory(workload)

@@ -32,20 +32,20 @@ struct StateRecover: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let text = StateSubject(subject, in: paths)
         let workload = try text.workload()
-        let files = try StateGroup.files(of: workload, .strong, paths)
-        let slots = try text.slots()
-        let (slot, contents, end) = try furthest(of: slots, files)
+        let files = try StateGroup.expected(of: workload, .strong, paths)
+        let slots = try text.replicaDirectories()
+        let (slot, contents, end) = try mostRecentReplica(of: slots, files)
         let location = "entry \(end.index) of term \(end.term)"
         var report = "\(slot): the log ends at \(location)\n"
         var moved: [String] = []
         if !onlyReports {
             let directory = paths.stateDataDirectory(workload)
-            for old in slots { moved.append(try move(old)) }
-            var log = try StateLogRun(
+            for old in slots { moved.append(try moveAside(old)) }
+            var log = try SynchronousStateLog(
                 "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
             try InitialState(kind: .strong, files: files).write(contents, to: &log, beneath: directory)
             report =
@@ -59,7 +59,7 @@ struct StateRecover: Command {
         return CommandOutput(text: options.json ? "\(json)\n" : report)
     }
 
-    private func furthest(
+    private func mostRecentReplica(
         of slots: [String], _ files: StateGroup
     ) throws(CommandError) -> (String, StateContents, RaftPosition) {
         var best: (String, StateContents, RaftPosition)?
@@ -82,7 +82,7 @@ struct StateRecover: Command {
         return best
     }
 
-    private func move(_ directory: String) throws(CommandError) -> String {
+    private func moveAside(_ directory: String) throws(CommandError) -> String {
         for number in 1... {
             let target = directory.replacing("/slot-", with: "/before-recovery-\(number)-slot-")
             guard FileStatus(target) == nil else { continue }

@@ -20,13 +20,13 @@ struct StateRepair: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
-        let slot = try StateSubject(subject, in: options.directories.paths).slot()
+    func makeOutput() throws -> CommandOutput {
+        let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
         guard let group = try StateReport(reading: slot).group else {
             throw CommandError(
                 "\(slot) holds no state", fix: "specify another workload or directory", exitCode: 2)
         }
-        var log = try StateLogRun(
+        var log = try SynchronousStateLog(
             slot, StateLogConfiguration(group: group, fsync: .always, repair: .keepPrefix))
         let opening = log.opening
         try log.close()

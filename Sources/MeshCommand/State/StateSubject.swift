@@ -14,7 +14,7 @@ struct StateSubject {
     }
 
     /// Returns the directories of the target's replicas on this host. Throws if there are none.
-    func slots() throws(CommandError) -> [String] {
+    func replicaDirectories() throws(CommandError) -> [String] {
         if isPath {
             if let status = FileStatus(text), status.isDirectory { return [text] }
             throw CommandError(
@@ -35,8 +35,8 @@ struct StateSubject {
 
     /// Returns the only replica directory. Directories with just a replica name and a lock, which a rejected launch leaves
     /// behind, are ignored if another has data.
-    func slot() throws(CommandError) -> String {
-        var slots = try slots()
+    func singleReplicaDirectory() throws(CommandError) -> String {
+        var slots = try replicaDirectories()
         let written = slots.filter { slot in
             FileBytes.names(in: slot).contains { $0 != "lock" && $0 != "replica" }
         }

@@ -22,8 +22,8 @@ struct StateVerify: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
-        let slots = try StateSubject(subject, in: options.directories.paths).slots()
+    func makeOutput() throws -> CommandOutput {
+        let slots = try StateSubject(subject, in: options.directories.paths).replicaDirectories()
         let verdicts = try slots.map { (slot) throws(CommandError) in try StateVerdict(slot) }
         guard verdicts.contains(where: \.holdsState) else {
             throw CommandError(
@@ -31,7 +31,7 @@ struct StateVerify: Command {
                 fix: "specify a workload that has a state, or a replica directory",
                 exitCode: 2)
         }
-        let isWhole = verdicts.allSatisfy(\.isWhole)
+        let isWhole = verdicts.allSatisfy(\.isIntact)
         let json = JSON.object(["whole": .bool(isWhole), "replicas": .list(verdicts.map(\.json))])
         return CommandOutput(
             text: options.json ? "\(json)\n" : verdicts.map(\.text).joined(separator: "\n"),
@@ -53,7 +53,7 @@ struct StateVerdict {
     var holdsState: Bool { !report.files.isEmpty || report.opening != nil || report.refusal != nil }
 
     /// Whether the log is undamaged. A torn final record isn't damage, because it is expected after a crash.
-    var isWhole: Bool { report.refusal == nil && report.opening?.damage == nil }
+    var isIntact: Bool { report.refusal == nil && report.opening?.damage == nil }
 
     var text: String {
         var text = "\(directory)\n"
@@ -76,7 +76,7 @@ struct StateVerdict {
 
     var json: JSON {
         .object([
-            "folder": .text(directory), "whole": .bool(isWhole),
+            "folder": .text(directory), "whole": .bool(isIntact),
             "closed_in_order": .bool(report.wasClosedInOrder),
             "records": report.opening.map { .number(String($0.last)) } ?? .null,
             "refusal": report.refusal.map { .text($0.description) } ?? .null,

@@ -22,7 +22,8 @@ struct Tap: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        var turn = try TapTurn(workload: workload, paths: options.directories.paths, json: options.json)
+        var turn = try FlowRecordTail(
+            workload: workload, paths: options.directories.paths, json: options.json)
         while true {
             try StandardOutput.write(Array(turn.newLines().utf8))
             usleep(50_000)
@@ -31,7 +32,7 @@ struct Tap: ParsableCommand {
 }
 
 /// Follows the flow record files of one workload, for `mesh tap`.
-struct TapTurn {
+struct FlowRecordTail {
     private let workload: String
     private let paths: MeshPaths
     private let json: Bool
@@ -42,7 +43,7 @@ struct TapTurn {
         self.workload = workload
         self.paths = paths
         self.json = json
-        let files = TapTurn.files(workload, paths)
+        let files = FlowRecordTail.files(workload, paths)
         if files.isEmpty {
             let instances = try Instance.named(workload, in: paths)
             // Reject another user's workload: root can see its socket here, but its records are in that user's state directory.
@@ -63,7 +64,7 @@ struct TapTurn {
 
     /// Returns the formatted events that were recorded since the last call.
     mutating func newLines() -> String {
-        for file in TapTurn.files(workload, paths) where followers[file.path] == nil {
+        for file in FlowRecordTail.files(workload, paths) where followers[file.path] == nil {
             followers[file.path] = (file, RecordFollower(path: file.path, fromEnd: false))
         }
         var text = ""

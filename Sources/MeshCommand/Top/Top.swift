@@ -39,7 +39,7 @@ struct Top: Command {
     }
 
     func run() throws {
-        if once || options.json { return try answer().say() }
+        if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
         var view = try view()
         var own = TopWatch(paths: view.paths, workload: subject.workload)
@@ -72,8 +72,8 @@ struct Top: Command {
                 text((view.includesOwn ? [(nil, try own.sampleReport())] : []) + reports, own: view.own)
                 + silent.map { "\($0) is not responding\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
-            let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
-            if !isTerminal { view.tellWarning() }
+            let frame = isTerminal ? "\u{1B}[H" + Top.fittedToTerminal(table) + "\u{1B}[J" : table + "\n"
+            if !isTerminal { view.printWarning() }
             try StandardOutput.write(Array(frame.utf8))
         }
     }
@@ -85,7 +85,7 @@ struct Top: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         var view = try view()
         let reports: [(host: String?, report: JSON)] = try TopWatch.reports(of: subject.workload, in: &view)
         let list = JSON.list(
@@ -121,7 +121,7 @@ struct Top: Command {
         let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostMetrics.line)
             .joined()
         var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
-        let shown: [JSON] = rows.filter { subject.workload != nil || !fold.folds($0["WORKLOAD"].text ?? "") }
+        let shown: [JSON] = rows.filter { subject.workload != nil || !fold.hides($0["WORKLOAD"].text ?? "") }
         for row in shown {
             table.add((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
@@ -135,7 +135,7 @@ struct Top: Command {
     }
 
     /// Crops the text to the terminal's size, and makes each line erase the rest of the previous frame's line.
-    private static func fitted(_ text: String) -> String {
+    private static func fittedToTerminal(_ text: String) -> String {
         var size = winsize()
         let isKnown = ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0 && size.ws_row > 1
         let (rows, columns) = isKnown ? (Int(size.ws_row) - 1, Int(size.ws_col)) : (24, 0)

@@ -22,16 +22,16 @@ struct Trace: Command {
     @OptionGroup var records: RecordsOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         guard (4...32).contains(flow.utf8.count), flow.allSatisfy({ $0.isASCII && $0.isHexDigit }) else {
             throw CommandError(
                 "\"\(flow)\" is not a valid flow ID", fix: "specify 4 to 32 hexadecimal digits", exitCode: 64)
         }
-        let (search, unread) = try found()
+        let (search, unread) = try searchFlows()
         let traces = search.traces.values.sorted { $0.id < $1.id }
         guard let trace = traces.first else {
             throw CommandError(
-                "no flow here has an ID that starts with \(flow)" + Trace.tell(unread),
+                "no flow here has an ID that starts with \(flow)" + Trace.unreadFilesSuffix(unread),
                 fix: "see mesh flows and mesh flows --ended")
         }
         guard traces.count == 1 else {
@@ -41,18 +41,18 @@ struct Trace: Command {
                 fix: "specify more digits")
         }
         let report = TraceReport(trace)
-        let warning = unread.isEmpty ? "" : "mesh: not read\(Trace.tell(unread))\n"
+        let warning = unread.isEmpty ? "" : "mesh: not read\(Trace.unreadFilesSuffix(unread))\n"
         return CommandOutput(
             text: options.json ? "\(report.json)\n" : report.text, exitCode: report.exitCode,
             warning: warning)
     }
 
-    private static func tell(_ unread: [String]) -> String {
+    private static func unreadFilesSuffix(_ unread: [String]) -> String {
         unread.isEmpty ? "" : " (\(unread.prefix(3).joined(separator: ", ")))"
     }
 
     /// Searches for the flows whose id starts with the given prefix. Also returns the files that couldn't be read.
-    private func found() throws -> (search: FlowSearch, unread: [String]) {
+    private func searchFlows() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)
         let unread = records.files(options.directories.paths).forEachLine { file, line in

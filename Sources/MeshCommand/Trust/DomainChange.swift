@@ -11,13 +11,13 @@ import Workloads
 
 enum DomainChange {
     /// Throws if any workload is running, because its identity belongs to the old domain.
-    static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(CommandError) {
+    static func requireNoRunningWorkloads(_ paths: MeshPaths) throws(CommandError) {
         guard !FileBytes.names(in: paths.instancesDirectory).isEmpty else { return }
         throw CommandError(
             "workloads of another domain are running here", fix: "stop them first (see mesh status)")
     }
 
-    static func endNode(_ paths: MeshPaths) {
+    static func stopNode(_ paths: MeshPaths) {
         guard let client = try? NodeQuery(paths) else { return }
         client.send(.stop)
         while true {
@@ -76,6 +76,6 @@ enum DomainChange {
         unlink(paths.requestedKeyFile)
         // Stop the node shared by all users, which has restarted in the meantime. Its next start makes the new trust bundle
         // readable to them.
-        if paths.domain != paths.state { endNode(paths) }
+        if paths.domain != paths.state { stopNode(paths) }
     }
 }

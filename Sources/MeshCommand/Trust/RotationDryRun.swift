@@ -30,15 +30,16 @@ struct RotationDryRun {
             case .failure(let failure): return [Problem(subject: subject, text: failure.text)]
             case .success(let report):
                 switch change {
-                case .roots(let roots): return RotationDryRun.uncovered(subject, report, roots)
+                case .roots(let roots): return RotationDryRun.removedRootProblems(subject, report, roots)
                 case .issuer(let root, let bundle):
-                    return RotationDryRun.unaware(subject, report, root, bundle)
+                    return RotationDryRun.missingRootProblems(subject, report, root, bundle)
                 }
             }
         }
     }
 
-    private static func uncovered(_ subject: String, _ report: JSON, _ roots: [String]) -> [Problem] {
+    private static func removedRootProblems(_ subject: String, _ report: JSON, _ roots: [String]) -> [Problem]
+    {
         var problems: [Problem] = []
         func check(_ root: String?, _ who: String) {
             guard let root, !roots.contains(root) else { return }
@@ -54,7 +55,7 @@ struct RotationDryRun {
 
     /// Returns problems for an instance, or any of its peers, whose trust bundle lacks the new root. Peers whose version doesn't
     /// report its bundle are skipped.
-    private static func unaware(
+    private static func missingRootProblems(
         _ subject: String, _ report: JSON, _ root: String, _ bundle: UInt64
     ) -> [Problem] {
         var problems: [Problem] = []

@@ -29,7 +29,7 @@ enum SignatureRenewal {
         let key = try OperatorKey.loadOrCreate(paths)
         var left: [String] = []
         var last = ""
-        while case .tell(let place, let bytes) = next(after: last, runner) {
+        while case .tell(let place, let bytes) = nextOrder(after: last, runner) {
             last = place
             guard let certificate = PlacementOrder.certificate(of: bytes), isEnding(certificate),
                 let order = try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
@@ -56,7 +56,7 @@ enum SignatureRenewal {
 
     /// Starts participating in the domain, so that a host that has applied nothing yet receives the deployment orders. A host
     /// that can't participate continues without them.
-    static func listen(_ directories: DirectoryOptions) {
+    static func fetchDomainOrders(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedDirectory(SignatureRenewal.state)) == nil,
             DomainHosts.canJoinDeployments(directories.paths),
             let runner = try? RunnerClient.connectOrStart(directories.value),
@@ -68,7 +68,7 @@ enum SignatureRenewal {
 
     /// Returns the operator keys that have signed deployment orders, but that neither their certificates nor any host attribute
     /// to a host.
-    static func strangeKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
+    static func unattributedKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
         guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths)
         else { return [] }
@@ -76,7 +76,7 @@ enum SignatureRenewal {
         if let own = try OperatorKey.loadOrCreate(paths) { known.insert(own.certificate.signingKey.keyID) }
         var strange: [[UInt8]] = []
         var last = ""
-        while case .tell(let place, let bytes) = next(after: last, runner) {
+        while case .tell(let place, let bytes) = nextOrder(after: last, runner) {
             last = place
             guard let certificate = PlacementOrder.certificate(of: bytes),
                 certificate.contents.hostKeyID == nil,
@@ -91,7 +91,7 @@ enum SignatureRenewal {
 
     /// Returns the stored order after `key`. Errors end the iteration, because a runner of an earlier release doesn't support
     /// this request.
-    private static func next(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
+    private static func nextOrder(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
         (try? runner.ask(.orderAfter(key))) ?? .done
     }
 

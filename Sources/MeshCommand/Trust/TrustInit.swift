@@ -27,7 +27,7 @@ struct TrustInit: Command {
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let root = RootDirectory(path: directory)
         try KeyFiles.makeDirectory(directory)
         let secret = try KeyFiles.randomKey()

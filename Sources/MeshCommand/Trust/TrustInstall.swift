@@ -24,7 +24,7 @@ struct TrustInstall: Command {
 
     var options: ReportOptions { rehearsal.report }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let bytes = try FileContent.read(grant, atMost: Limits.trustGrantBytesMaximum + 1)
         if let bundle = try? TrustBundle(canonical: bytes) { return try install(bundle, paths) }
@@ -41,9 +41,9 @@ struct TrustInstall: Command {
         }
         let current = try TrustFiles(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
-        if !isSameDomain { try DomainChange.refuseWhileWorkloadsRun(paths) }
+        if !isSameDomain { try DomainChange.requireNoRunningWorkloads(paths) }
         if isSameDomain { return try renew(given, secret, paths) }
-        DomainChange.endNode(paths)
+        DomainChange.stopNode(paths)
         try DomainChange.moveAside(paths, current)
         try DomainChange.write(given, secret, paths)
         if options.json {
@@ -78,7 +78,7 @@ struct TrustInstall: Command {
         // If the trust bundle has a single root, accept peers with any bundle number, because older bundles may contain that root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
-            let answer = try rehearsal.refusal("install", .issuer(root, bundle: since), instances)
+            let answer = try rehearsal.preflightReport("install", .issuer(root, bundle: since), instances)
         {
             return answer
         }
@@ -153,7 +153,8 @@ struct TrustInstall: Command {
     private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
         -> CommandOutput?
     {
-        try rehearsal.refusal("install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
+        try rehearsal.preflightReport(
+            "install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
     }
 
     /// Returns the private key of the pending certificate request, or the issuer's existing key for a renewal.

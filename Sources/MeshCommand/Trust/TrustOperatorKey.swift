@@ -27,7 +27,7 @@ struct TrustOperatorKey: Command {
     @Option(help: "The request file to write.") var out = "mesh-operator-key.request"
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
@@ -48,7 +48,7 @@ struct TrustOperatorKey: Command {
                     "cannot install \(install): \(objection)", fix: "create and sign a new request")
             }
             try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
-            return said(certificate)
+            return output(certificate)
         }
         guard files.hasRootKey else {
             try KeyFiles.create(out, KeyFiles.certificateRequest(.placement, key, files.bundle, paths))
@@ -71,10 +71,10 @@ struct TrustOperatorKey: Command {
         let made = try OperatorKey.make(
             paths, files.bundle, by: root,
             for: patterns.isEmpty ? [.everything] : patterns, days: 365)
-        return said(made.certificate)
+        return output(made.certificate)
     }
 
-    private func said(_ certificate: Certificate) -> CommandOutput {
+    private func output(_ certificate: Certificate) -> CommandOutput {
         let names = certificate.contents.names.map(\.description)
         let end = WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))
         return options.json

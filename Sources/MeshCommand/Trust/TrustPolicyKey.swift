@@ -34,27 +34,27 @@ struct TrustPolicyKey: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet",
                 fix: "launch a workload to create a local domain, or join a domain with mesh trust install")
         }
-        if let install { return try take(install, files.bundle, paths) }
-        let key = try PolicyKey.pair(paths)
-        guard let root = try rootKey(files, paths) else { return try ask(key, files.bundle, paths) }
+        if let install { return try installCertificate(install, files.bundle, paths) }
+        let key = try PolicyKey.loadOrCreateKeyPair(paths)
+        guard let root = try rootKey(files, paths) else { return try writeRequest(key, files.bundle, paths) }
         let certificate = try KeyFiles.certify(
             .policy, key.publicKey, of: files.bundle, by: root, on: files.issuer?.signingKey.keyID, days: days
         )
-        return try put(certificate, files.bundle, paths)
+        return try saveCertificate(certificate, files.bundle, paths)
     }
 
     /// Certifies the same key again, with the root on this host.
     static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(
-            .policy, try PolicyKey.pair(paths).publicKey, of: files.bundle, by: root,
+            .policy, try PolicyKey.loadOrCreateKeyPair(paths).publicKey, of: files.bundle, by: root,
             on: files.issuer?.signingKey.keyID, days: 365)
         try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
     }
@@ -78,7 +78,8 @@ struct TrustPolicyKey: Command {
         return key
     }
 
-    private func ask(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> CommandOutput
+    private func writeRequest(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws
+        -> CommandOutput
     {
         try KeyFiles.create(out, KeyFiles.certificateRequest(.policy, key, bundle, paths))
         let keyID = key.publicKey.keyID.hex
@@ -93,7 +94,9 @@ struct TrustPolicyKey: Command {
                 """)
     }
 
-    private func take(_ file: String, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> CommandOutput {
+    private func installCertificate(_ file: String, _ bundle: TrustBundle, _ paths: MeshPaths) throws
+        -> CommandOutput
+    {
         guard FileStatus(paths.policyKeyFile) != nil else {
             throw CommandError("this host has no policy key", fix: "run mesh trust policy-key first")
         }
@@ -104,13 +107,13 @@ struct TrustPolicyKey: Command {
             throw CommandError("\(file) isn't a certificate: \(error)", fix: "create it with mesh trust sign")
         }
         let revoked = StoredPolicies.revokedKeyIDs(paths)
-        if let objection = PolicyKey.objection(certificate, key.publicKey, bundle, revoked) {
+        if let objection = PolicyKey.validationError(certificate, key.publicKey, bundle, revoked) {
             throw CommandError("cannot install \(file): \(objection)", fix: "create and sign a new request")
         }
-        return try put(certificate, bundle, paths)
+        return try saveCertificate(certificate, bundle, paths)
     }
 
-    private func put(
+    private func saveCertificate(
         _ certificate: Certificate, _ bundle: TrustBundle, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
         try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)

@@ -21,7 +21,7 @@ struct TrustRequestCommand: Command {
     @Option(help: "This host's name in the domain, as a single DNS label.") var host: String?
     @Option(help: "The file to write.") var out = "mesh-trust.request"
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = host ?? TrustRequestCommand.hostName()
         guard WorkloadName.isDNSLabel(name) else {
@@ -30,7 +30,7 @@ struct TrustRequestCommand: Command {
         }
         try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
-            let key = try TrustRequestCommand.ownKey(paths) ?? KeyFiles.randomKey()
+            let key = try TrustRequestCommand.reusableIssuerKey(paths) ?? KeyFiles.randomKey()
             try KeyFiles.create(paths.requestedKeyFile, key.withUnsafeBytes { Array($0) })
         }
         let key = SigningKeyPair(seed: try KeyFiles.readKey(paths.requestedKeyFile))
@@ -51,7 +51,7 @@ struct TrustRequestCommand: Command {
 
     /// Returns this host's existing issuer key, by which the host with the root recognizes it and keeps renewing it. Returns nil
     /// if a new key is needed, as for a removed host.
-    private static func ownKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
+    private static func reusableIssuerKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
         guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,
             !StoredPolicies.revokedKeyIDs(paths).contains(issuer.signingKey.keyID)

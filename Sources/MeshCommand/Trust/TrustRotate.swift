@@ -47,8 +47,8 @@ struct RotationOptions: ParsableArguments {
 
     /// Checks a rotation stage against the local workloads. None is checked if the root is stored elsewhere, because they aren't
     /// affected then.
-    func rehearse(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
-        try rehearsal.refusal(stage, change, isLocal ? try Instance.all(in: paths) : [])
+    func dryRun(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
+        try rehearsal.preflightReport(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
     /// Signs again the policy and deployment orders that depend on a root being removed, using keys certified by `roots`.
@@ -75,7 +75,9 @@ struct RotationOptions: ParsableArguments {
         try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
     }
 
-    func done(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(CommandError) -> CommandOutput {
+    func finishStage(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(CommandError)
+        -> CommandOutput
+    {
         try rehearsal.renew(isLocal ? try Instance.all(in: paths) : [], stage, what, bundle)
     }
 }
@@ -93,10 +95,10 @@ struct DryRunOptions: ParsableArguments {
 
     /// Checks whether a change would disconnect workloads. Returns the report for a dry run or a rejected stage, or nil if the
     /// stage may proceed.
-    func refusal(
+    func preflightReport(
         _ stage: String, _ change: RotationDryRun.Change, _ instances: [Instance]
     ) throws(CommandError) -> CommandOutput? {
-        let rehearsal = RotationDryRun(change, IdentityReport.ask(instances))
+        let rehearsal = RotationDryRun(change, IdentityReport.fetch(instances))
         let isRefused = !rehearsal.problems.isEmpty && !force
         guard isRehearsal || isRefused else { return nil }
         let exitCode: Int32 = rehearsal.problems.isEmpty ? 0 : 1
@@ -125,8 +127,8 @@ struct DryRunOptions: ParsableArguments {
             node.send(.status)
             _ = node.receive(within: 5)
         }
-        var outcomes = Outcomes(json: report.json)
-        for (instance, result) in zip(instances, RenewalOrder.give(instances)) {
+        var outcomes = InstanceOutcomes(json: report.json)
+        for (instance, result) in zip(instances, CertificateRenewalRequest.send(instances)) {
             switch result {
             case .success(let json):
                 let version: Int = json["bundle"].integer ?? 0
@@ -137,11 +139,11 @@ struct DryRunOptions: ParsableArguments {
                         json: "renewed, with the bundle number \(version)"),
                     ["bundle": json["bundle"]])
             case .failure(let failure):
-                outcomes.fail(
+                outcomes.addFailure(
                     instance, failure.text, fix: "run mesh identity renew \(instance.label) to retry")
             }
         }
-        var answer = outcomes.answer
+        var answer = outcomes.commandOutput
         if report.json {
             let facts: JSON = .object([
                 "stage": .text(stage), "done": .bool(true), "bundle": .number("\(bundle.sequence)"),

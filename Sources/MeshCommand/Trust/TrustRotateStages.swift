@@ -20,7 +20,7 @@ struct TrustRotateAdd: Command {
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count == 1 else {
@@ -28,7 +28,7 @@ struct TrustRotateAdd: Command {
                 "the bundle has \(bundle.roster.founding.count) roots: a rotation is in progress",
                 fix: "finish the rotation; mesh trust show prints its stage")
         }
-        if let answer = try options.rehearse("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
+        if let answer = try options.dryRun("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
             return answer
         }
         let secret = try KeyFiles.randomKey()
@@ -45,7 +45,7 @@ struct TrustRotateAdd: Command {
         // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
-        return try options.done(
+        return try options.finishStage(
             "add",
             "\(bundle.trustDomain) has a second root, \(key.publicKey.keyID.hex); next: mesh trust rotate sign"
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
@@ -67,7 +67,7 @@ struct TrustRotateSign: Command {
 
     @OptionGroup var options: RotationOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
@@ -75,7 +75,7 @@ struct TrustRotateSign: Command {
                 "no rotation is in progress: the trust bundle has only one root certificate",
                 fix: "run mesh trust rotate add first")
         }
-        if let answer = try options.rehearse(
+        if let answer = try options.dryRun(
             "sign", .issuer(newest.signingKey.keyID.hex, bundle: bundle.sequence))
         {
             return answer
@@ -96,7 +96,7 @@ struct TrustRotateSign: Command {
         }
         if options.isLocal { try TrustLock.hold(options.paths, change) } else { try change() }
         if options.isLocal { try options.signAgain(under: [newest]) }
-        return try options.done(
+        return try options.finishStage(
             "sign",
             options.isLocal
                 ? "the issuer's certificate is signed by the new root; next: mesh trust rotate remove"
@@ -130,7 +130,7 @@ struct TrustRotateRemove: Command {
     @OptionGroup var options: RotationOptions
     @Option(help: "With --root: the bundle file to write for the hosts.") var out = "mesh-trust.bundle"
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
@@ -145,7 +145,7 @@ struct TrustRotateRemove: Command {
         }
         // Keep the newest root, and the roots of other managers.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
-        if let answer = try options.rehearse("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
+        if let answer = try options.dryRun("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
             return answer
         }
         // Sign again, because other operators may have signed under the old root since the previous stage.
@@ -163,7 +163,7 @@ struct TrustRotateRemove: Command {
             try root.replaceBundle(following, for: out)
         }
         unlink(root.oldKeyFile)
-        return try options.done(
+        return try options.finishStage(
             "remove",
             "\(bundle.trustDomain) has one root, \(newest.signingKey.keyID.hex)"
                 + (options.isLocal ? "" : "; on each host: mesh trust install \(out)"), following)

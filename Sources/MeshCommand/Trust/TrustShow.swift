@@ -16,7 +16,7 @@ struct TrustShow: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
             return CommandOutput(

@@ -33,7 +33,7 @@ struct TrustSign: Command {
         guard (1...3_650).contains(days) else { throw ValidationError("--days must be 1 to 3650") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let root = RootDirectory(path: directory)
         let bundle = try root.bundle()
         let key = SigningKeyPair(seed: try KeyFiles.readKey(root.signingKeyFile))

@@ -41,7 +41,7 @@ final class DomainUpgrade {
         ])
     }
 
-    var isWhole: Bool { notes.isEmpty && staying == 0 }
+    var isComplete: Bool { notes.isEmpty && staying == 0 }
 
     init(_ request: UpgradeRequest, from source: ReleaseSource, _ options: ViewOptions, _ paths: MeshPaths)
         throws
@@ -87,7 +87,7 @@ final class DomainUpgrade {
     func makePlans() throws {
         for host in hosts {
             var plan = JSON.null
-            try CommandError.withHostPrefix(host) { try ask(host, request) { plan = $0 } }
+            try CommandError.withHostPrefix(host) { try sendRequest(host, request) { plan = $0 } }
             try print(host + ":")
             for line in plan["lines"].list { try print("  " + (line.text ?? "")) }
             plans.append(plan.taggedWithHost(host))
@@ -132,20 +132,20 @@ final class DomainUpgrade {
         request.files = files
         request.takesLeaders = takesLeaders
         return try CommandError.withHostPrefix(host) {
-            if !files.isEmpty { try ask(host, request.withStep(.receive)) { _ in } }
-            try ask(host, request.withStep(.start)) { _ in }
-            let end = try follow(host, request.withStep(.follow))
+            if !files.isEmpty { try sendRequest(host, request.withStep(.receive)) { _ in } }
+            try sendRequest(host, request.withStep(.start)) { _ in }
+            let end = try followProgress(host, request.withStep(.follow))
             if let what = end["what"].text { throw CommandError(what, fix: end["fix"].text ?? "") }
             return end["leaders"].integer ?? 0
         }
     }
 
     /// Prints a host's upgrade progress until it finishes, and returns its final report.
-    private func follow(_ host: String, _ first: UpgradeRequest) throws -> JSON {
+    private func followProgress(_ host: String, _ first: UpgradeRequest) throws -> JSON {
         var (request, heardAt) = (first, MonotonicTime.millisecondsExcludingSuspend())
         var end: JSON?
         while true {
-            try? ask(host, request) { report in
+            try? sendRequest(host, request) { report in
                 heardAt = MonotonicTime.millisecondsExcludingSuspend()
                 guard report != .null else { return }
                 request.skip += 1
@@ -162,7 +162,7 @@ final class DomainUpgrade {
         }
     }
 
-    private func ask(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
+    private func sendRequest(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
         let pieces = source.chunkReader(of: request.files)
         guard host != own, let socket else {
             return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)

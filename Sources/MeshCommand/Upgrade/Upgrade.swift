@@ -52,7 +52,7 @@ struct Upgrade: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let source = try ReleaseSource(release ?? ProgramSearch.ownDirectory, options.directories.paths)
         var request = UpgradeRequest(
             digests: source.files.mapValues(\.digest), waitSeconds: wait, readySeconds: readyWithin)
@@ -66,7 +66,7 @@ struct Upgrade: Command {
         .joined()
         if !plan { try upgrade.carryOut() }
         return CommandOutput(
-            text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isWhole ? 0 : 1,
+            text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isComplete ? 0 : 1,
             warning: pins + upgrade.notes.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 }

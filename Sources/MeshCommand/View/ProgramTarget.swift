@@ -40,7 +40,7 @@ extension ProgramTarget {
             view.chooseHosts(for: [])
             let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
-                try ProgramTarget.refuse(unless: view, name)
+                try ProgramTarget.rejectLocalFallback(unless: view, name)
                 return nil
             }
             let found = report["instances"].list[0]
@@ -61,7 +61,7 @@ extension ProgramTarget {
             return (place.host.isAlive ? 0 : 1, place.slot, isNewest ? 0 : 1)
         }
         guard let place = places.min(by: { rank($0) < rank($1) }) else {
-            try ProgramTarget.refuse(unless: view, name)
+            try ProgramTarget.rejectLocalFallback(unless: view, name)
             return nil
         }
         try ProgramTarget.check(place.host, "\(place.slot) runs on", workload, view)
@@ -110,7 +110,7 @@ extension ProgramTarget {
     }
 
     /// Throws if `--host` names another host, because this host must not be used in its place.
-    private static func refuse(unless view: DomainView, _ name: String) throws(CommandError) {
+    private static func rejectLocalFallback(unless view: DomainView, _ name: String) throws(CommandError) {
         StandardError.write(view.warning)
         guard view.includesOwn else {
             throw CommandError(

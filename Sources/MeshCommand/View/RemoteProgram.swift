@@ -64,21 +64,23 @@ struct RemoteProgram {
                 guard misses < RemoteProgram.missesMaximum else { throw CommandError.silence }
             }
             if polled[0].isReady {
-                if let status = try take(try link.receiveBytesResponse(within: HostLink.silenceSeconds)) {
+                if let status = try handleFrame(
+                    try link.receiveBytesResponse(within: HostLink.silenceSeconds))
+                {
                     return status
                 }
             }
             // Send errors are ignored here. A broken link is detected when reading, after the program's exit status if that has
             // arrived.
-            if polled[1].isReady { passSignals() }
-            if polled[2].isReady { passInput() }
+            if polled[1].isReady { forwardSignals() }
+            if polled[2].isReady { forwardInput() }
         }
     }
 
     /// The number of seconds without heartbeats before giving up, so that a shell survives a brief network outage.
     private static let missesMaximum = 10
 
-    private mutating func take(_ frame: [UInt8]) throws(CommandError) -> Int32? {
+    private mutating func handleFrame(_ frame: [UInt8]) throws(CommandError) -> Int32? {
         switch frame.first.flatMap(ProgramFrame.init) {
         case .output?: try StandardOutput.write(Array(frame.dropFirst()))
         case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
@@ -92,7 +94,7 @@ struct RemoteProgram {
         return nil
     }
 
-    private mutating func passInput() {
+    private mutating func forwardInput() {
         guard let bytes = offer == nil ? RemoteProgram.readInput() : offer?.peek() else { return }
         hasInput = !bytes.isEmpty
         credit = credit - 1
@@ -106,7 +108,7 @@ struct RemoteProgram {
         return count < 0 && (errno == EAGAIN || errno == EINTR) ? nil : Array(buffer.prefix(max(0, count)))
     }
 
-    private func passSignals() {
+    private func forwardSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(signals, &signal) == 0 {
             if signal.number != SIGWINCH {

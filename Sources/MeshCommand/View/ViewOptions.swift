@@ -17,5 +17,5 @@ struct ViewOptions: ParsableArguments {
 
 extension DomainView {
     /// Prints the pending warning to standard error immediately, for long-running commands.
-    mutating func tellWarning() { StandardError.write(takeWarning()) }
+    mutating func printWarning() { StandardError.write(takeWarning()) }
 }

@@ -30,10 +30,10 @@ struct VolumeAccept: Command {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let domain = try DomainHosts.connectOrStart(options.directories.value)
         if let host, let split = try domain.homeConflict(of: volume) {
-            return try end(split, on: host, domain)
+            return try resolveSplit(split, on: host, domain)
         }
         let own = DomainHosts(own: domain.runner)
         let hosts: DomainHosts = (try? own.group(withVolume: volume)) == nil ? domain : own
@@ -56,13 +56,15 @@ struct VolumeAccept: Command {
         ).answer(json: options.json)
     }
 
-    private func end(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws -> CommandOutput {
+    private func resolveSplit(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws
+        -> CommandOutput
+    {
         try VolumeSplitResolution.run(split, on: host, hosts)
-        var outcomes = ManagedOutcomes()
+        var outcomes = WorkloadOutcomes()
         for member in try VolumeSplitResolution.connectedGroup(split, hosts).members where !member.isStopped {
             outcomes.add(member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts)
         }
-        let started: CommandOutput = outcomes.answer(json: options.json)
+        let started: CommandOutput = outcomes.output(json: options.json)
         guard started.exitCode == 0 else { return started }
         let others: String = split.hosts.filter { $0 != host }.joined(separator: ", ")
         return VolumeOutcome(

@@ -43,7 +43,7 @@ struct VolumeBackup: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         if !ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == self.volume }),
             let home = try VolumeGroup.localAndDomainGroups(paths).first(where: {
@@ -64,7 +64,7 @@ struct VolumeBackup: Command {
         defer { withExtendedLifetime(moment) {} }
         let pause = moment.pauseMilliseconds
         var doubt = moment.doubt ?? ""
-        if try !pack(volume, from: moment, into: file), doubt.isEmpty {
+        if try !writeArchive(volume, from: moment, into: file), doubt.isEmpty {
             doubt = "some files changed during the backup"
         }
         let size: String = HumanReadable.bytes(FileStatus(file)?.size)
@@ -98,7 +98,8 @@ struct VolumeBackup: Command {
     }
 
     /// Writes the volume's tar archive. Returns false if a file changed while it was being read.
-    private func pack(_ volume: ManagedVolume, from moment: PointInTimeVolumes, into file: String) throws
+    private func writeArchive(_ volume: ManagedVolume, from moment: PointInTimeVolumes, into file: String)
+        throws
         -> Bool
     {
         let draft = "\(file).\(getpid())"

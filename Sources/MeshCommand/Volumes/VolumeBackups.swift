@@ -22,7 +22,7 @@ struct VolumeBackups: Command {
     var location: String?
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let backups = try ProjectBackups(of: subject, from: location, options.directories.paths)
         let newest = Set(backups.selectedBackups(by: .newest).map(\.backup))
         guard !options.json else {

@@ -17,7 +17,7 @@ struct VolumeCopy: Command {
     @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         guard group.copies > 1 else {
@@ -35,7 +35,7 @@ struct VolumeCopy: Command {
         guard
             case .renewed(let holders, _, let pause) = try link.renew(group.volumes[0], to: "", isLast: false)
         else { throw HostMessage.unexpected }
-        let problems: String = holders.compactMap { prepare($0, for: group, hosts) }.joined()
+        let problems: String = holders.compactMap { prefetchImages($0, for: group, hosts) }.joined()
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }), "hosts": .list(holders.map { .text($0) }),
             "pause_ms": .number(Int(clamping: pause)), "done": .bool(problems.isEmpty),
@@ -52,7 +52,7 @@ struct VolumeCopy: Command {
     /// down the home host right after this command. Only an operator can make the request.
     ///
     /// - Returns: an error message if the host isn't ready to run the group.
-    private func prepare(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
+    private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
         guard group.fixedMount == nil, hosts.mayOperate(group) else {
             return nil
         }

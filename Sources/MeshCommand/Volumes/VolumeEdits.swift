@@ -48,7 +48,7 @@ struct VolumeEdits: Command {
         guard deliver || files.isEmpty else { throw ValidationError("--file requires --deliver") }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let target = try EditTarget(volume, paths)
         let bind: RelocatedBindMount = target.bind(in: try editedDirectory(of: target, paths))
@@ -57,7 +57,7 @@ struct VolumeEdits: Command {
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
         let found: RelocatedBindMount.Edits = edits.preview(with: chosen)
         let advice = EditAdvice(bind, target.mount, here: ImageHost.ownName(paths) ?? "")
-        guard found.obstacle.isEmpty else { throw advice.refusal(of: found) }
+        guard found.obstacle.isEmpty else { throw advice.error(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
                 "\(bind.directory) has more than \(RelocatedBindMount.Edits.filesMaximum) files",
@@ -77,7 +77,7 @@ struct VolumeEdits: Command {
         guard deliver else { return result }
         var rest: RelocatedBindMount.Edits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
-        guard rest.openFiles.isEmpty else { throw advice.refusal(of: rest) }
+        guard rest.openFiles.isEmpty else { throw advice.error(of: rest) }
         try edits.overwrite(with: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
@@ -88,7 +88,7 @@ struct VolumeEdits: Command {
     }
 
     private func relativePath(_ file: String, in bind: RelocatedBindMount) throws(CommandError) -> String {
-        let typed: String = MountRoles.whole(file, in: FilePath.resolved("."))
+        let typed: String = MountRoles.absolutePath(file, in: FilePath.resolved("."))
         // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
             FilePath.resolved(FilePath.directory(of: typed)) + "/" + (typed.split(separator: "/").last ?? "")
@@ -101,7 +101,7 @@ struct VolumeEdits: Command {
     }
 
     private func editedDirectory(of target: EditTarget, _ paths: MeshPaths) throws -> String {
-        if let directory { return MountRoles.whole(directory, in: FilePath.resolved(".")) }
+        if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolved(".")) }
         if let project = try ProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
             let checkout = project.checkout,
             let found = target.mount.map({ MountRoles.directory(ofBind: $0, in: checkout) })

@@ -33,7 +33,7 @@ struct VolumeList: Command {
         var location: String?
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let warning = OrphanedLayerCleanup.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
         let domain = DomainHosts.connectIfSynced(paths)

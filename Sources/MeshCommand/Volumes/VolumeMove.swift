@@ -23,7 +23,7 @@ struct VolumeMove: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
@@ -32,7 +32,7 @@ struct VolumeMove: Command {
             guard group.copyCandidates(among: try hosts.allHosts()).contains(host), hostStatus.duty == .open
             else {
                 throw CommandError(
-                    "cannot move \(group.title) to \(host): \(try group.objection(to: hostStatus, hosts))",
+                    "cannot move \(group.title) to \(host): \(try group.ineligibilityReason(to: hostStatus, hosts))",
                     fix: "choose another host")
             }
             outcome = try GroupMove(group, to: host, hosts).perform(

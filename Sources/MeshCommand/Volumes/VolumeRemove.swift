@@ -14,7 +14,7 @@ struct VolumeRemove: Command {
     var names: [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let removal: VolumeRemoval = try VolumeRemoval(of: names, options.directories.value)
         try removal.waitUntilReported()
         return removal.answer(json: options.json)

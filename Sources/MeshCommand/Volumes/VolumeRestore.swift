@@ -43,12 +43,12 @@ struct VolumeRestore: Command {
 
     func validate() throws {
         guard backup || at == nil else { throw ValidationError("--at requires --backup") }
-        _ = try choice()
+        _ = try backupChoice()
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let source: VolumeRestoration.Source =
-            backup ? .backup(place: file, try choice()) : file.map { .file($0) } ?? .copy
+            backup ? .backup(place: file, try backupChoice()) : file.map { .file($0) } ?? .copy
         if source == .copy, let loss = try RollbackLossWarning(volume, options.directories.paths) {
             try Confirmation.ask(loss.text, isConfirmed: yes)
         }
@@ -60,7 +60,7 @@ struct VolumeRestore: Command {
             warning: done.remarks.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 
-    private func choice() throws -> BackupRules.Choice {
+    private func backupChoice() throws -> BackupRules.Choice {
         guard let at else { return .newest }
         let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
         if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }

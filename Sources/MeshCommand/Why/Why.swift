@@ -35,11 +35,11 @@ struct Why: Command {
         }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         var report = try WhyReport(about: workload, hosts: hosts.value, paths)
         if let workload, !report.knowsWorkload {
-            report.view.tellWarning()
+            report.view.printWarning()
             throw CommandError(
                 "the name \"\(workload)\" is unknown on this host",
                 fix: KnownNames(paths, try Instance.all(in: paths)).suggestion(for: workload)

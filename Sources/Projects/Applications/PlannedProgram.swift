@@ -39,7 +39,7 @@ package struct PlannedProgram: Hashable, Sendable {
         }
 
         /// Returns the default settings that let programs that shared a host still reach each other, omitting keys that `others` sets.
-        static func open(beside others: [Setting]) -> [Setting] {
+        static func permissiveDefaults(beside others: [Setting]) -> [Setting] {
             [("serves", "any"), ("accepts", "*")].filter { setting in !others.contains { $0.key == setting.0 }
             }
             .map { Setting(key: $0.0, value: $0.1, line: 1) }
@@ -105,7 +105,7 @@ extension HostFacts {
 
 package enum ProgramName {
     /// Converts `name` to a valid workload name, so that `redis-server@a_b` becomes `redis-server-a-b`.
-    package static func label(_ name: String) -> String {
+    package static func sanitized(_ name: String) -> String {
         let mapped = name.lowercased().utf8.map { byte -> UInt8 in
             let isPlain =
                 (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte)

@@ -9,7 +9,7 @@
 //   No plan is stored. Operations are ordered as additions, deployment orders, waits and deletions, and stopping after any
 //   of them leaves a safe state. Running the same command again therefore completes an interrupted one.
 
-package enum Planned {
+package enum PlannerResult {
     case operations(ChangePlan)
     case refusal(PlanRefusal)
     case needs([PlanQuestion])
@@ -40,12 +40,12 @@ package struct Planner {
 
     package init() {}
 
-    package func plan(_ intent: Intent, _ facts: DomainFacts) -> Planned {
+    package func plan(_ intent: Intent, _ facts: DomainFacts) -> PlannerResult {
         let draft = PlanDraft(facts, defect: defect)
         var refusal: PlanRefusal?
         do throws(PlanRefusal) { try Planner.fill(draft, for: intent) } catch { refusal = error }
         guard draft.openQuestions.isEmpty else { return .needs(draft.openQuestions) }
-        return refusal.map(Planned.refusal) ?? .operations(draft.plan)
+        return refusal.map(PlannerResult.refusal) ?? .operations(draft.plan)
     }
 
     private static func fill(_ draft: PlanDraft, for intent: Intent) throws(PlanRefusal) {

@@ -20,7 +20,7 @@ package enum UnprotectedMount: Hashable {
             let binds = image.volumes.compactMap { volume -> UnprotectedMount? in
                 guard case .path(let path) = volume.source, !volume.isReadOnly,
                     !stated.contains(volume.target),
-                    !MountRoles.isOfHost(path, isReadOnly: false)
+                    !MountRoles.isSystemPath(path, isReadOnly: false)
                 else { return nil }
                 return .bind(path: path)
             }

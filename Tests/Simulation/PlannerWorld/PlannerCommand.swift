@@ -22,7 +22,7 @@ struct PlannerCommand: CustomStringConvertible {
     let file: ProjectFile
     /// Empty for the whole project.
     let names: [WorkloadName]
-    var docker: MovingProject?
+    var docker: DockerImportProject?
 
     var description: String { "\(file.namespace): \(verb) \(names)" }
 
@@ -82,7 +82,7 @@ struct CommandRun {
     /// The lines that `--diff` would have printed for the first plan.
     private(set) var previews: [WorkloadName: String] = [:]
     private(set) var batches: Int = 0
-    private(set) var move: MoveInPlan?
+    private(set) var move: DockerImportPlan?
     /// The orders as this command last saw or wrote them.
     private var seen: [WorkloadName: PlacementOrder.Subject] = [:]
 

@@ -83,12 +83,12 @@ struct ProjectFile {
     }
 
     /// The same project in docker, possibly with containers that the file doesn't explain.
-    func inDocker(_ numbers: inout SeededNumbers) -> MovingProject {
-        var project = MovingProject(namespace: namespace)
+    func inDocker(_ numbers: inout SeededNumbers) -> DockerImportProject {
+        var project = DockerImportProject(namespace: namespace)
         for service in services {
             let mounts: [Mount] = service.volumes.map { Mount(.named($0), at: "/" + $0) }
             project.services.append(
-                MovingProject.Service(
+                DockerImportProject.Service(
                     name: service.name.name, workload: service.name, targets: mounts.map(\.target),
                     mounts: mounts))
             var container = ComposeContainer(

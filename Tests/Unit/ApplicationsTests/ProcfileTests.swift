@@ -14,12 +14,14 @@ import Testing
     func names() {
         for name in ["Procfile", "/a/Procfile", "a/Procfile.dev", "procfile", "Procfile-web", "dev.Procfile"]
         {
-            #expect(Procfile.isNamed(name), "\(name)")
+            #expect(Procfile.hasProcfileName(name), "\(name)")
         }
         for name in ["settings.yaml", "Procfile.yaml", "procfile.yml", "Procfile/web.conf", "", "web"] {
-            #expect(!Procfile.isNamed(name), "\(name)")
+            #expect(!Procfile.hasProcfileName(name), "\(name)")
         }
-        #expect(Procfile.looksLikeOne(ProcfileTests.text) && !Procfile.looksLikeOne("mesh: 1\nworkload:\n"))
+        #expect(
+            Procfile.looksLikeProcfile(ProcfileTests.text)
+                && !Procfile.looksLikeProcfile("mesh: 1\nworkload:\n"))
     }
 
     @Test("each line becomes a program, wherever the file was saved", arguments: ["\n", "\r\n", "\r"])
@@ -43,7 +45,7 @@ import Testing
     @Test("a quote of a variable may span lines", arguments: ["\n", "\r\n"])
     func longValues(_ end: String) {
         let text = ["KEY=\"a", "b=", "c\"", "OPEN='x", "B='y'"].joined(separator: end)
-        #expect(VariablesFile.read(text) == ["KEY=a\nb=\nc", "OPEN='x", "B=y"])
+        #expect(ProcfileEnvFile.read(text) == ["KEY=a\nb=\nc", "OPEN='x", "B=y"])
     }
 
     @Test("a unit's variables are read as systemd does", arguments: ["\n", "\r\n"])
@@ -61,10 +63,10 @@ import Testing
     @Test("variables are read with their quotes")
     func variables() {
         let text = "A=1\n# no\nexport B = \"x \\\"y\\\"\\n\"\nC='a # b'\nD=\n=no\n"
-        #expect(VariablesFile.read(text) == ["A=1", "B=x \"y\"\n", "C=a # b", "D="])
+        #expect(ProcfileEnvFile.read(text) == ["A=1", "B=x \"y\"\n", "C=a # b", "D="])
         let noted = "A=\"x\"  # note\nB='a # b' # c\nC=a # b\nD=\"x\"#y\nE=\"a\\\"b\" # c\n"
         #expect(
-            VariablesFile.read(noted) == [
+            ProcfileEnvFile.read(noted) == [
                 "A=x", "B=a # b", "C=a # b", "D=\"x\"#y", "E=a\"b",
             ])
     }

@@ -19,7 +19,7 @@ import Workloads
     static func read(
         _ service: String, unit: String = "demo.service", host: HostFacts = host()
     ) throws(FileNote) -> PlannedProgram {
-        try ServiceReader.read(
+        try SystemdServiceReader.read(
             "[Service]\n" + service, unit: unit, directory: "/etc/systemd/system", host: host,
             holder: ["hold", "--"])
     }
@@ -156,8 +156,8 @@ import Workloads
         let text =
             "[Unit]\nDescription=Déjà vu\n[Service]\nExecStart=/bin/a -b \"c  d\"\nUser=ann\n[X-Mesh]\nserves=80"
         func read(_ text: String, _ name: String) throws -> PlannedProgram {
-            #expect(ServiceReader.isOne(text))
-            return try ServiceReader.read(
+            #expect(SystemdServiceReader.isServiceUnit(text))
+            return try SystemdServiceReader.read(
                 text, unit: name, directory: "/tmp", host: ServiceReaderTests.host(), holder: [])
         }
         let clean = try read(text, "demo.service")
@@ -197,7 +197,7 @@ import Workloads
     @Test("a script of /etc/init.d is held, and doesn't hand its order on to systemd")
     func initScript() {
         let text = "#!/bin/sh\n### BEGIN INIT INFO\n# Provides: exim4\n### END INIT INFO\n"
-        #expect(InitScript.isOne(text) && !InitScript.isOne("#!/bin/sh\necho"))
+        #expect(InitScript.isInitScript(text) && !InitScript.isInitScript("#!/bin/sh\necho"))
         let program = InitScript.read(
             path: "/etc/init.d/exim4", host: ServiceReaderTests.host(), holder: ["hold", "--"])
         #expect(program.name == "exim4" && program.command == ["hold", "--", "/etc/init.d/exim4", "start"])

@@ -35,15 +35,15 @@ import Testing
             let lineCount = text.lines
                 .count
             precondition(
-                (EnvironmentFile.read(text) + VariablesFile.read(text)).allSatisfy { $0.utf8.contains(61) })
+                (EnvironmentFile.read(text) + ProcfileEnvFile.read(text)).allSatisfy { $0.utf8.contains(61) })
             do throws(FileNote) {
-                if ServiceReader.isOne(text) {
-                    let program = try ServiceReader.read(
+                if SystemdServiceReader.isServiceUnit(text) {
+                    let program = try SystemdServiceReader.read(
                         text, unit: "demo@1.service", directory: "/tmp", host: ServiceReaderTests.host(),
                         holder: ["hold", "--"])
                     precondition(
                         !program.command.isEmpty && program.notes.allSatisfy { $0.line <= lineCount })
-                } else if Procfile.looksLikeOne(text) {
+                } else if Procfile.looksLikeProcfile(text) {
                     let programs = try Procfile.read(text, variables: [])
                     precondition(programs.allSatisfy { !$0.command.isEmpty })
                 }

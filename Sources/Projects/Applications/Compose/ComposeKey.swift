@@ -5,18 +5,18 @@ import Workloads
 
 package struct ComposeKey: Sendable {
     /// How mesh handles a key by default. A specific value may be handled differently.
-    package enum Fate: Hashable, Sendable {
+    package enum Handling: Hashable, Sendable {
         case asWritten
         /// The key is implemented differently than in Docker, as the text explains.
         case otherwise(String)
-        case withoutEffect(Idleness)
+        case withoutEffect(NoEffectReason)
         /// A mesh-specific setting that has no effect as written, which makes `mesh check` fail.
         case ignored(String, fix: String)
         case refused(String, fix: String)
     }
 
     /// The reason why a compose key has no effect in mesh.
-    package enum Idleness: String, Hashable, Sendable, CaseIterable {
+    package enum NoEffectReason: String, Hashable, Sendable, CaseIterable {
         case notes, limits, networks, terminals, development, updates, kernel, pauses, mounts, spreading
 
         package var text: String {
@@ -51,7 +51,7 @@ package struct ComposeKey: Sendable {
     package typealias Reader = @Sendable (inout ComposeService, ComposeValue) throws(FileNote) -> Void
 
     package let name: String
-    package let fate: Fate
+    package let fate: Handling
     /// How the key is implemented, if that needs explaining.
     package let explanation: String
     package let content: Content
@@ -59,7 +59,8 @@ package struct ComposeKey: Sendable {
     let read: Reader?
 
     init(
-        _ name: String, _ fate: Fate = .asWritten, _ explanation: String = "", _ content: Content = .value,
+        _ name: String, _ fate: Handling = .asWritten, _ explanation: String = "",
+        _ content: Content = .value,
         read: Reader? = nil
     ) {
         self.name = name
@@ -76,9 +77,9 @@ package struct ComposeFinding: Hashable, Sendable {
     package let line: Int
     /// The key's full path, such as `services.web.ports`.
     package let key: String
-    package let fate: ComposeKey.Fate
+    package let fate: ComposeKey.Handling
 
-    package init(file: String, line: Int, key: String, fate: ComposeKey.Fate) {
+    package init(file: String, line: Int, key: String, fate: ComposeKey.Handling) {
         self.file = file
         self.line = line
         self.key = key
@@ -105,17 +106,17 @@ struct ComposeInspection {
             let location = path.isEmpty ? entry.key : "\(path).\(entry.key)"
             guard let row = keys.first(where: { $0.name == entry.key }) else {
                 if !entry.key.hasPrefix("x-") {
-                    tell(entry, location, ComposeInspection.unknown(entry, keys))
+                    addFinding(entry, location, ComposeInspection.unknownKeyRejection(entry, keys))
                 }
                 continue
             }
-            tell(entry, location, row.fate)
-            guard row.fate.isDone else { continue }
+            addFinding(entry, location, row.fate)
+            guard row.fate.isImplemented else { continue }
             switch row.content {
             case .value: break
             case .keys(let below):
                 if case .list = entry.value.content, !ComposeInspection.lists.contains(entry.key) {
-                    tell(
+                    addFinding(
                         entry, location,
                         .refused(
                             "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
@@ -140,7 +141,7 @@ struct ComposeInspection {
         guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
         // Skip items such as `- 8080: 80` that YAML misreads as mappings, because the key's parser reports that mistake.
-        for item in value.items where !(isList && item.isSplit(unless: names)) {
+        for item in value.items where !(isList && item.isAccidentalMapping(unless: names)) {
             inspect(item.entries, by: keys, at: path)
         }
     }
@@ -149,14 +150,16 @@ struct ComposeInspection {
 
     mutating func append(_ more: [ComposeFinding]) { findings += more }
 
-    mutating func drop(_ isWrong: (ComposeFinding) -> Bool) { findings.removeAll(where: isWrong) }
+    mutating func removeFindings(_ isWrong: (ComposeFinding) -> Bool) { findings.removeAll(where: isWrong) }
 
-    mutating func tell(_ entry: ComposeValue.Entry, _ key: String, _ fate: ComposeKey.Fate) {
+    mutating func addFinding(_ entry: ComposeValue.Entry, _ key: String, _ fate: ComposeKey.Handling) {
         findings.append(
             ComposeFinding(file: entry.value.source.path, line: entry.line, key: key, fate: fate))
     }
 
-    private static func unknown(_ entry: ComposeValue.Entry, _ keys: [ComposeKey]) -> ComposeKey.Fate {
+    private static func unknownKeyRejection(_ entry: ComposeValue.Entry, _ keys: [ComposeKey])
+        -> ComposeKey.Handling
+    {
         let near = SpellingSuggestion.nearest(to: entry.key, among: keys.map(\.name))
         let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
         return .refused(
@@ -167,9 +170,9 @@ struct ComposeInspection {
     }
 }
 
-extension ComposeKey.Fate {
+extension ComposeKey.Handling {
     /// Whether the key is implemented, so that its nested keys can have an effect.
-    fileprivate var isDone: Bool {
+    fileprivate var isImplemented: Bool {
         switch self {
         case .asWritten, .otherwise: true
         case .withoutEffect, .ignored, .refused: false

@@ -3,7 +3,7 @@
 // Mappings are merged key by key, lists are concatenated, and any other value replaces the earlier value. The sets below list the
 // exceptions that compose defines.
 //
-// `!reset` and `!override` tags remain in a result until `settled` removes them, because a service that extends another also
+// `!reset` and `!override` tags remain in a result until `strippingMergeTags` removes them, because a service that extends another also
 // overrides its own definition in earlier files.
 
 enum ComposeMerge {
@@ -30,15 +30,15 @@ enum ComposeMerge {
         if over.isNull { return base }
         if isService, path.count == 4, path[2] == "ulimits" { return over }
         if isService, key == "extra_hosts" {
-            return over.with(.list(unique(try hosts(base) + hosts(over), key)))
+            return over.with(.list(unique(try normalizedExtraHosts(base) + normalizedExtraHosts(over), key)))
         }
         if path.count > 2, let separators = isService ? pairs[key] : key == "labels" ? "=" : nil {
-            return try mappings(
-                try mapping(base, key, separators), try mapping(over, key, separators), path,
+            return try mergedMappings(
+                try longFormMapping(base, key, separators), try longFormMapping(over, key, separators), path,
                 isDeep: separators.isEmpty)
         }
         if isService, key == "build" {
-            return try mappings(built(base), built(over), path)
+            return try mergedMappings(longFormBuild(base), longFormBuild(over), path)
         }
         // Replace the logging settings entirely if the driver changes, because options are specific to a driver.
         if isService, key == "logging", let driver = over["driver"]?.text,
@@ -47,7 +47,7 @@ enum ComposeMerge {
             return over
         }
         switch (base.content, over.content) {
-        case (.mapping, .mapping): return try mappings(base, over, path)
+        case (.mapping, .mapping): return try mergedMappings(base, over, path)
         case (.list, _), (_, .list):
             return over.with(.list(unique(base.items + over.items, isService ? key : "")))
         case _ where isService && ["dns", "dns_search", "env_file", "label_file", "tmpfs"].contains(key):
@@ -60,7 +60,7 @@ enum ComposeMerge {
     ///
     /// - Parameter isDeep: whether values with the same key are merged recursively. Otherwise the later value wins, even if it is
     ///   empty.
-    private static func mappings(
+    private static func mergedMappings(
         _ base: ComposeValue, _ over: ComposeValue, _ path: [String], isDeep: Bool = true
     ) throws(FileNote) -> ComposeValue {
         var entries = base.entries
@@ -79,15 +79,16 @@ enum ComposeMerge {
     }
 
     /// Converts a list of pairs to its mapping form. A bare name in `depends_on` gets the default condition.
-    private static func mapping(
+    private static func longFormMapping(
         _ value: ComposeValue, _ key: String, _ separators: String
     ) throws(FileNote) -> ComposeValue {
         var entries = try value.pairs(separators: separators)
         if key == "depends_on", case .list = value.content {
             entries = entries.map { entry in
                 let location = entry.value
-                let usual = location.implying([
-                    "condition": location.implying("service_started"), "required": location.implying("true"),
+                let usual = location.synthesizing([
+                    "condition": location.synthesizing("service_started"),
+                    "required": location.synthesizing("true"),
                 ])
                 return .init(key: entry.key, line: entry.line, value: usual)
             }
@@ -96,11 +97,11 @@ enum ComposeMerge {
     }
 
     /// Normalizes `extra_hosts` to a list of `NAME=ADDRESS`.
-    private static func hosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
+    private static func normalizedExtraHosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
         var found: [ComposeValue] = []
         for entry in try value.pairs(separators: "=:") where entry.value.joining != .reset {
             for item in entry.value.items {
-                found.append(item.implying("\(entry.key)=\(try item.string("extra_hosts"))"))
+                found.append(item.synthesizing("\(entry.key)=\(try item.string("extra_hosts"))"))
             }
         }
         return found
@@ -124,16 +125,16 @@ enum ComposeMerge {
     }
 
     /// Returns `value` with its `!reset` values removed and all merge tags stripped.
-    static func settled(_ value: ComposeValue) -> ComposeValue {
+    static func strippingMergeTags(_ value: ComposeValue) -> ComposeValue {
         guard hasTags(value) else { return value }
         let content: ComposeValue.Content =
             switch value.content {
             case .null, .text: value.content
-            case .list(let items): .list(items.filter { $0.joining != .reset }.map(settled))
+            case .list(let items): .list(items.filter { $0.joining != .reset }.map(strippingMergeTags))
             case .mapping(let entries):
                 .mapping(
                     entries.filter { $0.value.joining != .reset }.map {
-                        .init(key: $0.key, line: $0.line, value: settled($0.value))
+                        .init(key: $0.key, line: $0.line, value: strippingMergeTags($0.value))
                     })
             }
         return ComposeValue(content, source: value.source, line: value.line)
@@ -146,7 +147,7 @@ enum ComposeMerge {
     }
 
     /// Expands the short form `build: DIRECTORY` to `build: {context: DIRECTORY}`.
-    private static func built(_ value: ComposeValue) -> ComposeValue {
+    private static func longFormBuild(_ value: ComposeValue) -> ComposeValue {
         guard value.text != nil else { return value }
         return value.with(.mapping([ComposeValue.Entry(key: "context", line: value.line, value: value)]))
     }
@@ -158,7 +159,7 @@ enum ComposeMerge {
         var found: [ComposeValue] = []
         var positions: [String: Int] = [:]
         for item in items {
-            guard let subject = subject(item, key) else {
+            guard let subject = deduplicationKey(item, key) else {
                 found.append(item)
                 continue
             }
@@ -173,9 +174,9 @@ enum ComposeMerge {
     }
 
     /// The key by which duplicate entries are recognized; nil if each entry is distinct.
-    private static func subject(_ item: ComposeValue, _ key: String) -> String? {
+    private static func deduplicationKey(_ item: ComposeValue, _ key: String) -> String? {
         switch key {
-        case "volumes", "devices": return item["target"]?.text ?? item.text.map(target)
+        case "volumes", "devices": return item["target"]?.text ?? item.text.map(mountTarget)
         case "tmpfs": return item.text.map { String($0.prefix { $0 != ":" }) }
         case "secrets", "configs":
             let name = item["target"]?.text ?? item["source"]?.text ?? item.text
@@ -190,7 +191,7 @@ enum ComposeMerge {
     }
 
     /// Returns the container path of a short-syntax mount: `/b` for both `/a:/b:ro` and `/b`.
-    private static func target(_ text: String) -> String {
+    private static func mountTarget(_ text: String) -> String {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         return String(parts.count > 1 ? parts[1] : parts[0])
     }

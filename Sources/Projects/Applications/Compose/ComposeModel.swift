@@ -70,7 +70,7 @@ extension ComposeModel {
         switch value.content {
         case .null: return nil
         case .text(let text, _):
-            guard let typed = try ComposeModel.typed(text, value, key: key[...]) else { return nil }
+            guard let typed = try ComposeModel.typedScalar(text, value, key: key[...]) else { return nil }
             self = typed
         case _ where ComposeModel.pairKeys.contains(key[...]):
             let pairs: [ComposeValue.Entry] = try value.pairs()
@@ -108,10 +108,10 @@ extension ComposeModel {
         Int(text).map { "\($0)" == text } ?? (Double(text).map { $0.isFinite && "\($0)" == text } == true)
     }
 
-    private static func typed(_ text: String, _ value: ComposeValue, key: Substring) throws(FileNote)
+    private static func typedScalar(_ text: String, _ value: ComposeValue, key: Substring) throws(FileNote)
         -> ComposeModel?
     {
-        if flagKeys.contains(key), let flag = try? value.flag(String(key)) {
+        if flagKeys.contains(key), let flag = try? value.boolean(String(key)) {
             return flag || statedFlagKeys.contains(key) ? .literal("\(flag)") : nil
         }
         if key == "count", text == "all" { return .literal("-1") }
@@ -120,14 +120,14 @@ extension ComposeModel {
             return .literal(Int(exactly: number).map { "\($0)" } ?? "\(number)")
         }
         if durationKeys.contains(key), let duration = try? ConfigurationGrammar.duration(text) {
-            return .text(spelling(ofMilliseconds: duration.milliseconds))
+            return .text(durationText(ofMilliseconds: duration.milliseconds))
         }
         if byteKeys.contains(key), let bytes = try? value.bytes(String(key)) { return .text("\(bytes)") }
         return .text(text)
     }
 
     /// Formats a duration as Go does: `500ms`, `1.5s`, `1m30s`, `1h0m0s`.
-    private static func spelling(ofMilliseconds total: UInt64) -> String {
+    private static func durationText(ofMilliseconds total: UInt64) -> String {
         guard total == 0 || total >= 1_000 else { return "\(total)ms" }
         let fraction: String =
             total % 1_000 == 0 ? "" : String("\(Double(total % 1_000) / 1_000)".dropFirst())

@@ -53,12 +53,12 @@ struct ComposeNames {
     init(_ project: ComposeProject, namespace: String) {
         let named = project.root["networks"]?.entries ?? []
         known = Set(named.map(\.key)).union(["default"])
-        for network in named where (try? network.value["internal"]?.flag("internal")) == true {
+        for network in named where (try? network.value["internal"]?.boolean("internal")) == true {
             closed.insert(network.key)
         }
         var taken: Set<WorkloadName> = []
         for service in project.services {
-            var label = ProgramName.label(service.key)
+            var label = ProgramName.sanitized(service.key)
             // Rename a service called `state`, because that name is reserved for the state store at `state.mesh`.
             if label == "state" { label = "state-service" }
             guard let name = try? WorkloadName(namespace: namespace, name: label),
@@ -84,12 +84,12 @@ struct ComposeNames {
     }
 
     /// Returns whether the service is in a network that isn't `internal`, and so may connect outside the mesh.
-    func hasWayOut(_ service: String) -> Bool {
+    func hasExternalNetwork(_ service: String) -> Bool {
         networks[service]?.contains { !closed.contains($0) } ?? false
     }
 
     /// Returns the number of services in the largest network that `service` belongs to.
-    func largestNetwork(of service: String) -> Int {
+    func largestNetworkSize(of service: String) -> Int {
         networks[service]?.map { inNetwork[$0]?.count ?? 0 }.max() ?? 0
     }
 

@@ -63,7 +63,8 @@ package struct ComposeOverrides: Sendable {
             let key = String(name.dropFirst(prefix?.count ?? 0))
             if !isDeclared {
                 whole = whole.setting(
-                    "volumes", to: declared.setting(name, to: root.implying(["name": root.implying(key)])))
+                    "volumes",
+                    to: declared.setting(name, to: root.synthesizing(["name": root.synthesizing(key)])))
             }
         }
         return whole
@@ -75,16 +76,17 @@ package struct ComposeOverrides: Sendable {
         var service: ComposeValue = entry.value
         var over: ComposeValue = service.with(.mapping([]))
         func list(_ texts: [String]) -> ComposeValue? {
-            texts.isEmpty ? nil : entry.value.with(.list(texts.map(entry.value.implying)))
+            texts.isEmpty ? nil : entry.value.with(.list(texts.map(entry.value.synthesizing)))
         }
-        func text(_ value: String?) -> ComposeValue? { value.map(entry.value.implying) }
+        func text(_ value: String?) -> ComposeValue? { value.map(entry.value.synthesizing) }
         if let count = counts[entry.key] {
             service = service.setting("scale", to: nil)
-            over = over.setting("deploy", to: service.implying(["replicas": service.implying("\(count)")]))
+            over = over.setting(
+                "deploy", to: service.synthesizing(["replicas": service.synthesizing("\(count)")]))
         }
         if forbidsPulls { over = over.setting("pull_policy", to: text("never")) }
         if service["build"] != nil, forbidsBuilds {
-            let built: String = "\(project.namespace)-\(ProgramName.label(entry.key)):latest"
+            let built: String = "\(project.namespace)-\(ProgramName.sanitized(entry.key)):latest"
             service = service.setting("build", to: nil).setting("image", to: service["image"] ?? text(built))
         } else if service["build"] != nil {
             let build: ComposeValue = service.with(.mapping([])).setting("args", to: list(buildArguments))

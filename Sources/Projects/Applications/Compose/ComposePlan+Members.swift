@@ -16,7 +16,7 @@ extension ComposePlan {
         return String(text.dropFirst("service:".count))
     }
 
-    mutating func joinNetworks() {
+    mutating func mergeSharedNetworkServices() {
         var moved: [WorkloadName: WorkloadName] = [:]
         var gone: Set<String> = []
         for entry in project.services {
@@ -24,12 +24,12 @@ extension ComposePlan {
                 let guest = workloads.first(where: { $0.service == entry.key })
             else { continue }
             gone.insert(entry.key)
-            var fate: ComposeKey.Fate
+            var fate: ComposeKey.Handling
             do throws(ConfigurationError) {
                 let service = try owner(of: entry, guest)
                 // Skip the service if the network's owner was itself rejected, and so has no workload.
                 guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
-                if project.hasNone(entry.key) { continue }
+                if project.hasZeroReplicas(entry.key) { continue }
                 fate = try ComposePlan.join(guest, to: &workloads[index])
                 moved[guest.configuration.workload] = workloads[index].configuration.workload
             } catch { fate = .refused(error.what, fix: error.fix) }
@@ -44,7 +44,7 @@ extension ComposePlan {
         }
         guard !gone.isEmpty else { return }
         workloads.removeAll { gone.contains($0.service) }
-        for index in workloads.indices { ComposePlan.redirect(&workloads[index], moved) }
+        for index in workloads.indices { ComposePlan.redirectDependencies(&workloads[index], moved) }
     }
 
     /// Follows `network_mode` references to the service that owns the network. Throws if `guest` can't become one of that
@@ -74,7 +74,7 @@ extension ComposePlan {
                 "\(key) is a network setting, and the network belongs to \(owner.key)",
                 fix: "move it to \(owner.key)")
         }
-        guard guest.configuration.placement.count == .number(1) || project.hasNone(entry.key) else {
+        guard guest.configuration.placement.count == .number(1) || project.hasZeroReplicas(entry.key) else {
             throw ConfigurationError(
                 "\(entry.key) runs once in each instance of \(owner.key)",
                 fix: "set the number of replicas on \(owner.key)")
@@ -92,7 +92,7 @@ extension ComposePlan {
     }
 
     private static func join(_ guest: ComposeWorkload, to owner: inout ComposeWorkload)
-        throws(ConfigurationError) -> ComposeKey.Fate
+        throws(ConfigurationError) -> ComposeKey.Handling
     {
         let image = owner.services[0].configuration.image
         guard !image.name.isEmpty else {
@@ -180,7 +180,9 @@ extension ComposePlan {
 
     /// Redirects dependencies on a merged service to the workload that now contains it. Dependencies within a workload become the
     /// start order of its programs.
-    private static func redirect(_ workload: inout ComposeWorkload, _ moved: [WorkloadName: WorkloadName]) {
+    private static func redirectDependencies(
+        _ workload: inout ComposeWorkload, _ moved: [WorkloadName: WorkloadName]
+    ) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
         // Skip the network's owner, which never depends on the services that join it, because Docker rejects that as a cycle.
@@ -206,7 +208,7 @@ extension ComposePlan {
 
 extension ComposeValue {
     /// Returns the project with each `network_mode: container:NAME` that refers to one of its services rewritten as `service:NAME`.
-    func namingServices(ofProject project: String) -> ComposeValue {
+    func resolvingContainerNames(ofProject project: String) -> ComposeValue {
         guard var services = self["services"] else { return self }
         let all: [Entry] = services.entries
         for entry in all {

@@ -16,7 +16,7 @@ extension ComposePlan {
         var pending: [String] = names.isEmpty ? project.services.map(\.key) : names
         while let name = pending.popLast() {
             guard shown[name] == nil, let entry = project.root["services"]?.entry(named: name),
-                project.isChosen(entry)
+                project.isEnabled(entry)
             else { continue }
             let model: ComposeModel = try ServiceModel(entry.value, project, services[name]).model()
             shown[name] = model
@@ -58,7 +58,7 @@ extension ComposePlan {
             let formerName: ComposeModel? = model["external"]?["name"]
             if formerName != nil { model = model.replacing("external", by: .literal("true")) }
             if let file = value?["file"], let path = file.text {
-                model = model.replacing("file", by: .text(file.source.whole(path, home: project.home)))
+                model = model.replacing("file", by: .text(file.source.absolutePath(path, home: project.home)))
             }
             if section == "networks" { model = model.adding("ipam", .mapping([])) }
             let name: ComposeModel =
@@ -127,7 +127,7 @@ private struct ServiceModel {
         for key in ["secrets", "configs"] {
             try each(key) { (item) throws(FileNote) in
                 let long: ComposeModel =
-                    if let name = item.text { .of(["source": .text(name)]) } else { try generic(item) }
+                    if let name = item.text { .of(["source": .text(name)]) } else { try untypedModel(item) }
                 return [
                     long.adding(
                         "target", key == "secrets" ? .text("/run/secrets/\(long["source"]?.text ?? "")") : nil
@@ -147,13 +147,13 @@ private struct ServiceModel {
             .sorted
     }
 
-    private func generic(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
+    private func untypedModel(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
         try ComposeModel(item, key: "") ?? .mapping([])
     }
 
     private func device(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
         guard let parts = item.text?.split(separator: ":").map(String.init), let source = parts.first else {
-            return try generic(item)
+            return try untypedModel(item)
         }
         return .of([
             "source": .text(source), "target": .text(parts.count > 1 ? parts[1] : source),
@@ -181,10 +181,10 @@ private struct ServiceModel {
 
     private func build() throws(FileNote) -> ComposeModel? {
         guard let given = value["build"], let build = workload?.build else {
-            return try value["build"].map(generic)
+            return try value["build"].map(untypedModel)
         }
         let arguments: [ComposeModel.Member] = build.arguments.map { ($0.key, .text($0.value)) }
-        return try (given.text == nil ? generic(given) : .mapping([])).replacing(
+        return try (given.text == nil ? untypedModel(given) : .mapping([])).replacing(
             "context", by: .text(build.context)
         )
         .adding("dockerfile", build.inline == nil ? .text("Dockerfile") : nil)
@@ -208,11 +208,11 @@ private struct ServiceModel {
                 .of([
                     "condition": .text(entry?["condition"]?.text ?? "service_started"),
                     "restart": restarts ? .literal("true") : nil,
-                    "required": .literal("\((try? entry?["required"]?.flag("required")) ?? true)"),
+                    "required": .literal("\((try? entry?["required"]?.boolean("required")) ?? true)"),
                 ]))
         }
         for entry in try value["depends_on"]?.pairs(separators: "") ?? [] {
-            add(entry.key, entry.value, restarts: (try? entry.value["restart"]?.flag("restart")) == true)
+            add(entry.key, entry.value, restarts: (try? entry.value["restart"]?.boolean("restart")) == true)
         }
         for key in ["links", "volumes_from"] {
             for text in value[key]?.items.compactMap(\.text) ?? [] {
@@ -243,9 +243,11 @@ private struct ServiceModel {
     }
 
     private func volume(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
-        func whole(_ path: String) -> ComposeModel { .text(item.source.whole(path, home: project.home)) }
+        func whole(_ path: String) -> ComposeModel {
+            .text(item.source.absolutePath(path, home: project.home))
+        }
         guard let text = item.text else {
-            let long: ComposeModel = try generic(item)
+            let long: ComposeModel = try untypedModel(item)
             guard long["type"]?.text == "bind", let source = long["source"]?.text else { return long }
             return long.replacing("source", by: whole(source)).sorted
         }
@@ -263,7 +265,7 @@ private struct ServiceModel {
         return .of([
             "type": .text(isBind ? "bind" : "volume"),
             "source": isBind ? whole(parts[0]) : parts.count > 1 ? .text(parts[0]) : nil,
-            "target": .text(MountRoles.whole(target, in: "/")),
+            "target": .text(MountRoles.absolutePath(target, in: "/")),
             "read_only": options.contains("ro") ? .literal("true") : nil,
             "bind": isBind ? bind : nil,
             "volume": isBind ? nil : .of(["nocopy": options.contains("nocopy") ? .literal("true") : nil]),

@@ -8,18 +8,18 @@ extension ComposePlan {
     /// Returns the profiles that would enable `service`, or an empty array if it is already enabled.
     package func missingProfiles(of service: String) -> [String] {
         let entry = project.root["services"]?.entries.first {
-            $0.key == service || "\(namespace)/\(ProgramName.label($0.key))" == service
+            $0.key == service || "\(namespace)/\(ProgramName.sanitized($0.key))" == service
         }
-        guard let entry, !project.isChosen(entry) else { return [] }
+        guard let entry, !project.isEnabled(entry) else { return [] }
         return entry.value["profiles"]?.items.compactMap(\.text) ?? []
     }
 
     /// The services whose profiles aren't enabled, keyed by the networks in which `mesh run` may start them.
-    package var dormantServices: [String: [WorkloadName]] {
+    package var disabledServicesByNetwork: [String: [WorkloadName]] {
         var found: [String: [WorkloadName]] = [:]
         let declared = declaredNetworks
-        for entry in project.root["services"]?.entries ?? [] where !project.isChosen(entry) {
-            guard let name = try? WorkloadName(namespace: namespace, name: ProgramName.label(entry.key))
+        for entry in project.root["services"]?.entries ?? [] where !project.isEnabled(entry) {
+            guard let name = try? WorkloadName(namespace: namespace, name: ProgramName.sanitized(entry.key))
             else { continue }
             for membership in memberships(of: entry, declared) {
                 found[membership.network, default: []].append(name)
@@ -28,7 +28,7 @@ extension ComposePlan {
         return found
     }
 
-    mutating func noteNetworks() {
+    mutating func assignNetworkMemberships() {
         let services = Dictionary(project.services.map { ($0.key, $0) }) { $1 }
         let declared = declaredNetworks
         for index in workloads.indices {
@@ -47,7 +47,8 @@ extension ComposePlan {
         let value = service.value
         return ((try? ComposeNames.networks(of: value)) ?? []).map { key in
             let external = declared[key]?["external"]
-            let isExternal = external?.entries.isEmpty == false || (try? external?.flag("external")) == true
+            let isExternal =
+                external?.entries.isEmpty == false || (try? external?.boolean("external")) == true
             let name = declared[key]?["name"]?.text ?? external?["name"]?.text ?? (isExternal ? key : nil)
             var membership = NetworkMembership(
                 network: name ?? "\(project.name.lowercased())_\(key)", isNamed: name != nil,

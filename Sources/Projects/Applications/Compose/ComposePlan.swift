@@ -25,27 +25,28 @@ package struct ComposePlan {
         inspection.inspect(root.entries, by: ComposeKey.file, at: "", skips: ["services"])
         let services = root["services"]?.entries ?? []
         if services.isEmpty {
-            inspection.tell(
-                .init(key: "services", line: root.line, value: root), "services", ComposePlan.emptiness(root))
+            inspection.addFinding(
+                .init(key: "services", line: root.line, value: root), "services",
+                ComposePlan.noServicesRejection(root))
         }
         let names = ComposeNames(project, namespace: namespace)
         let host = host.avoiding(ComposeService.fixedPorts(of: project))
         var proxy = TraefikLabels()
-        let openMiddlewares = TraefikLabels.openMiddlewares(of: services)
+        let openMiddlewares = TraefikLabels.unrestrictedMiddlewares(of: services)
         var matchedExceptions: Set<String> = []
         for entry in services {
             let location = "services.\(entry.key)"
-            guard project.isChosen(entry) else {
+            guard project.isEnabled(entry) else {
                 let profiles = entry.value["profiles"]?.items.compactMap(\.text).joined(separator: ", ") ?? ""
-                inspection.tell(
+                inspection.addFinding(
                     entry, location, .otherwise("skipped, because its profiles aren't enabled: \(profiles)"))
                 continue
             }
             guard let workload = names.workloads[entry.key] else {
-                inspection.tell(
+                inspection.addFinding(
                     entry, location,
                     .refused(
-                        "another service is also named \(ProgramName.label(entry.key))",
+                        "another service is also named \(ProgramName.sanitized(entry.key))",
                         fix: "rename one of them"))
                 continue
             }
@@ -57,33 +58,33 @@ package struct ComposePlan {
             own.inspect(entry.value.entries, by: ComposeKey.service, at: location)
             own.add(service.findings)
             // For a `pre_start` step, keep only the errors, because its other findings are reported with its parent service.
-            if project.steps.contains(entry.key) { own.drop { !$0.isRefusal } }
+            if project.steps.contains(entry.key) { own.removeFindings { !$0.isRefusal } }
             inspection.append(own.findings)
-            offers += service.offers + [service.siteOffer].compactMap { $0 }
+            offers += service.offers + [service.siteSuggestion].compactMap { $0 }
             proxy.add(service.routes)
             matchedExceptions.formUnion(service.matchedExceptions)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
         inspection.add(MisplacedSettings(project).findings)
-        inspection.add(ComposePlan.changedName(of: project))
+        inspection.add(ComposePlan.renamedProjectFindings(of: project))
         inspection.append(ComposePlan.unmatchedExceptions(of: project, besides: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)
         caddyfile = proxy.caddyfile
-        softenEnds()
-        if workloads.contains(where: \.configuration.hasDockerSocket) { showLabels(of: services) }
-        noteNetworks()
-        joinNetworks()
+        markAwaitedServicesAsJobs()
+        if workloads.contains(where: \.configuration.hasDockerSocket) { exposeLabels(of: services) }
+        assignNetworkMemberships()
+        mergeSharedNetworkServices()
     }
 
     /// Preserves the services' labels and reports them as effective, because the project uses mesh's Docker API, which exposes them.
-    private mutating func showLabels(of services: [ComposeValue.Entry]) {
+    private mutating func exposeLabels(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }
         let values = Dictionary(services.map { ($0.key, $0.value) }) { first, _ in first }
         for index in workloads.indices {
-            if let value = values[workloads[index].service] { workloads[index].keepLabels(of: value) }
+            if let value = values[workloads[index].service] { workloads[index].storeLabels(of: value) }
         }
         let keys = Set(workloads.map { "services.\($0.service).labels" })
         findings = findings.map { finding in
@@ -96,17 +97,17 @@ package struct ComposePlan {
 
     /// Returns a finding if the project's name can't be used as written, because a namespace has only Latin letters, digits and
     /// hyphens.
-    private static func changedName(of project: ComposeProject) -> [ComposeFinding] {
+    private static func renamedProjectFindings(of project: ComposeProject) -> [ComposeFinding] {
         guard let value = project.root["name"], value.text == project.name,
-            !project.identity.foreignLetters.isEmpty
+            !project.identity.nonASCIILetters.isEmpty
         else { return [] }
-        let fate: ComposeKey.Fate = .otherwise(
+        let fate: ComposeKey.Handling = .otherwise(
             "the project has the namespace \(project.identity.namespace), because a namespace has only a-z, 0-9 and -"
         )
         return [ComposeFinding(file: value.source.path, line: value.line, key: "name", fate: fate)]
     }
 
-    private static func emptiness(_ root: ComposeValue) -> ComposeKey.Fate {
+    private static func noServicesRejection(_ root: ComposeValue) -> ComposeKey.Handling {
         let isFirstVersion = root.entries.contains { $0.value["image"] != nil || $0.value["build"] != nil }
         return .refused(
             "the file has no services",
@@ -116,7 +117,7 @@ package struct ComposePlan {
     }
 
     /// Marks services whose completion others wait for as jobs, and changes their restart policy from `always` to `onFailure`.
-    private mutating func softenEnds() {
+    private mutating func markAwaitedServicesAsJobs() {
         let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
             guard let index = positions[need.workload] else { continue }
@@ -137,7 +138,7 @@ extension ComposeInspection {
     /// Adds the findings of a key's parser, which replace the table's default findings for the same keys, except rejections.
     mutating func add(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
-        drop { !$0.isRefusal && keys.contains($0.key) }
+        removeFindings { !$0.isRefusal && keys.contains($0.key) }
         for finding in told { append(finding) }
     }
 }

@@ -6,7 +6,7 @@ extension ComposeProject {
                 let source = mount["source"]?.text ?? mount.text.map({ String($0.prefix { $0 != ":" }) }),
                 source.hasPrefix(".") || source.hasPrefix("/")
             else { return nil }
-            return MountRoles.whole(source, in: directory)
+            return MountRoles.absolutePath(source, in: directory)
         }
     }
 }

@@ -26,7 +26,7 @@ extension ComposeProject {
             guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty != withOptions else {
                 return nil
             }
-            let isExternal = external?["name"] != nil || (try? external?.flag("external")) == true
+            let isExternal = external?["name"] != nil || (try? external?.boolean("external")) == true
             let given = entry.value["name"]?.text ?? external?["name"]?.text
             return NamedVolume(
                 key: entry.key, meshName: volumeName(entry),

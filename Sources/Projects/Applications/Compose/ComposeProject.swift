@@ -75,7 +75,7 @@ package struct ComposeProject: Sendable {
     ///   - paths: the absolute paths of the compose files. Later files override earlier ones.
     ///   - directory: the project's directory, against which relative paths in all these files are resolved.
     package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
-        var loader = Loader(readerContext)
+        var loader = ComposeFileLoader(readerContext)
         let trees = try loader.trees(paths, directory: directory)
         let identity: ProjectIdentity =
             if let known = readerContext.identity { known } else {
@@ -85,9 +85,9 @@ package struct ComposeProject: Sendable {
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ProjectIdentity.normalized(named)
         let joined: ComposeValue = try readerContext.overrides.applied(
-            to: try loader.joined(trees), of: identity)
-        let (root, steps) = try ComposeSteps.expanded(
-            joined.namingServices(ofProject: ProjectIdentity.normalized(named)))
+            to: try loader.mergedTree(trees), of: identity)
+        let (root, steps) = try PreStartSteps.expanded(
+            joined.resolvingContainerNames(ofProject: ProjectIdentity.normalized(named)))
         // Validate `profiles` now, because an invalid value would leave its service without profiles, and so start it.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
@@ -111,7 +111,7 @@ package struct ComposeProject: Sendable {
     package static func name(of paths: [String], directory: String, _ readerContext: ReaderContext)
         throws(FileNote) -> GivenName
     {
-        var loader = Loader(readerContext)
+        var loader = ComposeFileLoader(readerContext)
         return try loader.name(in: try loader.trees(paths, directory: directory), directory: directory)
     }
 
@@ -126,15 +126,15 @@ package struct ComposeProject: Sendable {
     }
 
     /// The enabled services, in file order.
-    var services: [ComposeValue.Entry] { (root["services"]?.entries ?? []).filter(isChosen) }
+    var services: [ComposeValue.Entry] { (root["services"]?.entries ?? []).filter(isEnabled) }
 
     /// Returns whether a service is configured with zero instances, as in `replicas: ${MIGRATE:-0}`.
-    func hasNone(_ name: String) -> Bool {
+    func hasZeroReplicas(_ name: String) -> Bool {
         let service = root["services"]?[name]
         return (service?["deploy"]?["replicas"] ?? service?["scale"])?.text == "0"
     }
 
-    package func isChosen(_ service: ComposeValue.Entry) -> Bool {
+    package func isEnabled(_ service: ComposeValue.Entry) -> Bool {
         let wanted = service.value["profiles"]?.items.compactMap(\.text) ?? []
         return wanted.isEmpty || profiles.contains("*") || wanted.contains(where: profiles.contains)
     }
@@ -142,7 +142,7 @@ package struct ComposeProject: Sendable {
 
 // MARK: - Loading
 
-private struct Loader {
+private struct ComposeFileLoader {
     let readerContext: ComposeProject.ReaderContext
     var variables: [String: String]
     var missing: [String: FileNote] = [:]
@@ -179,7 +179,7 @@ private struct Loader {
         for tree in trees {
             guard case .mapping = tree.content else {
                 throw tree.note(
-                    "the file must contain a mapping, but contains \(tree.spelling)",
+                    "the file must contain a mapping, but contains \(tree.diagnosticDescription)",
                     fix: "start it with \"services:\"")
             }
         }
@@ -196,7 +196,9 @@ private struct Loader {
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
             let interpolation = Interpolation(value: lookup, missed: { _ in })
-            let name = try value.checked { () throws(ConfigurationError) in try interpolation.expand(text) }
+            let name = try value.withSourceLocation { () throws(ConfigurationError) in
+                try interpolation.expand(text)
+            }
             if !name.isEmpty { return ComposeProject.GivenName(name, isExplicit: true) }
         }
         return ComposeProject.GivenName(
@@ -206,17 +208,19 @@ private struct Loader {
     /// Resolves and merges `trees` into one tree.
     ///
     /// - Parameter including: the chain of files that included these trees, for detecting cycles.
-    mutating func joined(_ trees: [ComposeValue], including: [String] = []) throws(FileNote) -> ComposeValue {
+    mutating func mergedTree(_ trees: [ComposeValue], including: [String] = []) throws(FileNote)
+        -> ComposeValue
+    {
         var whole: ComposeValue?
         for tree in trees {
             var value = try interpolated(file: tree)
             if let included = value["include"] {
                 value = try ComposeMerge.merged(
-                    try self.included(included, including + [tree.source.path]), value)
+                    try self.loadIncludes(included, including + [tree.source.path]), value)
             }
-            value = try extended(value, beside: whole)
+            value = try resolvingExtends(value, beside: whole)
             if let base = whole { value = try ComposeMerge.merged(base, value) }
-            whole = ComposeMerge.settled(value)
+            whole = ComposeMerge.strippingMergeTags(value)
         }
         guard let whole else { throw FileNote(1, "no compose file was given", fix: "specify a file") }
         return whole
@@ -250,7 +254,7 @@ private struct Loader {
             guard text.utf8.contains(UInt8(ascii: "$")) else { return value }
             var missed: [String] = []
             let interpolation = Interpolation(value: lookup, missed: { missed.append($0) })
-            let expanded = try value.checked { () throws(ConfigurationError) in
+            let expanded = try value.withSourceLocation { () throws(ConfigurationError) in
                 try interpolation.expand(text)
             }
             for name in missed where missing[name] == nil {
@@ -276,7 +280,7 @@ private struct Loader {
     // MARK: Resolving `extends`
 
     /// Returns `tree` with each service merged with the service that it extends.
-    private mutating func extended(
+    private mutating func resolvingExtends(
         _ tree: ComposeValue, beside earlier: ComposeValue?
     ) throws(FileNote) -> ComposeValue {
         guard let services = tree["services"], case .mapping(let entries) = services.content,
@@ -287,13 +291,15 @@ private struct Loader {
             found.append(
                 .init(
                     key: entry.key, line: entry.line,
-                    value: try extended(entry, in: tree, beside: earlier, way: [])))
+                    value: try resolvingExtends(entry, in: tree, beside: earlier, way: [])))
         }
         return tree.setting("services", to: services.with(.mapping(found)))
     }
 
     /// Loads a file that `extends` refers to, and merges all its YAML documents.
-    private mutating func base(at path: String, _ file: ComposeValue) throws(FileNote) -> ComposeValue {
+    private mutating func loadExtendedFile(at path: String, _ file: ComposeValue) throws(FileNote)
+        -> ComposeValue
+    {
         if let tree = bases[path] { return tree }
         let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
         let trees: [ComposeValue]
@@ -304,7 +310,7 @@ private struct Loader {
         }
         var whole = file.with(.null)
         for tree in trees {
-            whole = try ComposeMerge.merged(ComposeMerge.settled(whole), try interpolated(tree))
+            whole = try ComposeMerge.merged(ComposeMerge.strippingMergeTags(whole), try interpolated(tree))
         }
         bases[path] = whole
         return whole
@@ -313,7 +319,7 @@ private struct Loader {
     /// Returns `service` merged with the service that it extends.
     ///
     /// - Parameter way: the chain of services that led here, for detecting cycles.
-    private mutating func extended(
+    private mutating func resolvingExtends(
         _ service: ComposeValue.Entry, in tree: ComposeValue, beside earlier: ComposeValue?, way: [String]
     ) throws(FileNote) -> ComposeValue {
         guard let order = service.value["extends"], order.joining != .reset else { return service.value }
@@ -321,8 +327,8 @@ private struct Loader {
         var other = tree
         var path = tree.source.path
         if let file = order["file"] {
-            path = file.source.whole(try file.string("file"), home: readerContext.home)
-            if path != tree.source.path { other = try self.base(at: path, file) }
+            path = file.source.absolutePath(try file.string("file"), home: readerContext.home)
+            if path != tree.source.path { other = try self.loadExtendedFile(at: path, file) }
         }
         let step = "\(path) \(base)"
         guard way.count < Limits.composeFilesMaximum, !way.contains(step),
@@ -337,21 +343,22 @@ private struct Loader {
             throw order.note(
                 "there is no service \"\(base)\" in \(path)", fix: "use a service from that file")
         }
-        let whole = try extended(found, in: other, beside: earlier, way: way + [step])
+        let whole = try resolvingExtends(found, in: other, beside: earlier, way: way + [step])
         // `extends` is resolved now, so drop the key.
         let own = service.value.setting("extends", to: nil)
-        return try ComposeMerge.merged(ComposeMerge.settled(whole), own, at: ["services", service.key])
+        return try ComposeMerge.merged(
+            ComposeMerge.strippingMergeTags(whole), own, at: ["services", service.key])
     }
 
     // MARK: Resolving `include`
 
-    private mutating func included(
+    private mutating func loadIncludes(
         _ value: ComposeValue, _ including: [String]
     ) throws(FileNote) -> ComposeValue {
         var whole = value.with(.mapping([]))
         for item in value.items {
             let paths = try (item["path"] ?? item).strings("include")
-            let files = paths.map { item.source.whole($0, home: readerContext.home) }
+            let files = paths.map { item.source.absolutePath($0, home: readerContext.home) }
             guard let first = files.first else {
                 throw item.note("include has no path", fix: "add path: FILE")
             }
@@ -360,7 +367,8 @@ private struct Loader {
             }
             var directory = String(first[..<(first.lastIndex(of: "/") ?? first.startIndex)])
             if let given = item["project_directory"] {
-                directory = item.source.whole(try given.string("project_directory"), home: readerContext.home)
+                directory = item.source.absolutePath(
+                    try given.string("project_directory"), home: readerContext.home)
             }
             inclusions += 1
             guard inclusions <= Limits.composeInclusionsMaximum else {
@@ -373,7 +381,7 @@ private struct Loader {
             bases = [:]
             try readVariables(of: item, directory: directory)
             for file in files { includedVariables[file] = variables }
-            let part = try joined(try trees(files, directory: directory), including: including)
+            let part = try mergedTree(try trees(files, directory: directory), including: including)
             whole = try ComposeMerge.including(part, in: whole)
         }
         return whole
@@ -384,7 +392,8 @@ private struct Loader {
         var files = [directory + "/.env"]
         if let given = item["env_file"] {
             let names = try given.strings("env_file")
-            files = names.map { (name: String) -> String in item.source.whole(name, home: readerContext.home)
+            files = names.map { (name: String) -> String in
+                item.source.absolutePath(name, home: readerContext.home)
             }
         }
         var own: [String: String] = [:]

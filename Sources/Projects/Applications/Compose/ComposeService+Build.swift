@@ -9,7 +9,7 @@ extension ComposeService {
         let given = value.entries.isEmpty && value.text != nil ? value : value["context"]
         if case .list = value.content { _ = try value.string("build") }
         let context = try given?.string("context") ?? "."
-        var build = ComposeBuild(context: location(context, from: (given ?? value).source))
+        var build = ComposeBuild(context: absoluteLocation(context, from: (given ?? value).source))
         build.line = value.line
         if configuration.image.name.isEmpty {
             configuration.image.name = ComposeBuild.imageName(of: configuration.workload)
@@ -17,12 +17,13 @@ extension ComposeService {
         if let file = try value["dockerfile"]?.string("dockerfile"), !file.isEmpty {
             build.dockerfile =
                 build.isLocal
-                ? ComposeSource(path: "", directory: build.context).whole(file, home: readerContext.home)
+                ? ComposeSource(path: "", directory: build.context).absolutePath(
+                    file, home: readerContext.home)
                 : file
         }
         build.inline = try value["dockerfile_inline"]?.string("dockerfile_inline")
         build.target = try value["target"]?.string("target") ?? ""
-        build.pulls = try value["pull"]?.flag("pull") == true
+        build.pulls = try value["pull"]?.boolean("pull") == true
         for entry in try value["args"]?.pairs() ?? [] {
             build.arguments[entry.key] = entry.value.text ?? project.variable(entry.key)
         }
@@ -33,8 +34,9 @@ extension ComposeService {
     }
 
     /// Makes a path absolute, and returns a URL or git address unchanged.
-    private func location(_ text: String, from source: ComposeSource) -> String {
-        text.contains("://") || text.hasPrefix("git@") ? text : source.whole(text, home: readerContext.home)
+    private func absoluteLocation(_ text: String, from source: ComposeSource) -> String {
+        text.contains("://") || text.hasPrefix("git@")
+            ? text : source.absolutePath(text, home: readerContext.home)
     }
 
     private func buildOptions(_ value: ComposeValue) throws(FileNote) -> [String] {
@@ -42,14 +44,14 @@ extension ComposeService {
         for (key, option) in [("network", "--network"), ("shm_size", "--shm-size")] {
             if let text = try value[key]?.string(key), text != "default" { options += [option, text] }
         }
-        if try value["no_cache"]?.flag("no_cache") == true { options.append("--no-cache") }
+        if try value["no_cache"]?.boolean("no_cache") == true { options.append("--no-cache") }
         for (key, option, joint) in [("labels", "--label", "="), ("extra_hosts", "--add-host", ":")] {
             for entry in try value[key]?.pairs(separators: key == "extra_hosts" ? "=:" : "=") ?? [] {
                 options += [option, entry.value.text.map { entry.key + joint + $0 } ?? entry.key]
             }
         }
         for entry in try value["ssh"]?.pairs() ?? [] {
-            let path = entry.value.text.map { "=" + location($0, from: entry.value.source) }
+            let path = entry.value.text.map { "=" + absoluteLocation($0, from: entry.value.source) }
             options += ["--ssh", entry.key + (path ?? "")]
         }
         for text in try value["tags"]?.strings("tags") ?? [] { options += ["--tag", text] }
@@ -77,7 +79,7 @@ extension ComposeService {
                 build.images[entry.key] =
                     project.root["services"]?[service]?["image"]?.text ?? ComposeBuild.imageName(of: other)
             } else {
-                build.directories[entry.key] = location(text, from: entry.value.source)
+                build.directories[entry.key] = absoluteLocation(text, from: entry.value.source)
             }
         }
     }

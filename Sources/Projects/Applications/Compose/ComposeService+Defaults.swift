@@ -13,7 +13,8 @@ extension ComposeService {
     mutating func readDefaults(_ outer: ComposeValue?) throws(FileNote) {
         let sources: [Volume.Source] = configuration.image.volumes.map(\.source)
         let ofVolumes: [ComposeValue] = (project.root["volumes"]?.entries ?? []).compactMap { entry in
-            (try? named(entry.key, entry.value)).map(sources.contains) == true ? entry.value["x-mesh"] : nil
+            (try? namedVolumeSource(entry.key, entry.value)).map(sources.contains) == true
+                ? entry.value["x-mesh"] : nil
         }
         for key in ConfigurationKey.all where ComposeService.protectionKeys.contains(key.name) {
             guard value["x-mesh"]?[key.name] == nil,
@@ -44,7 +45,7 @@ extension ComposePlan {
         -> [ComposeFinding]
     {
         // Report nothing if any service is disabled, because that service may mount the entry.
-        guard (project.root["services"]?.entries ?? []).allSatisfy(project.isChosen) else { return [] }
+        guard (project.root["services"]?.entries ?? []).allSatisfy(project.isEnabled) else { return [] }
         return ComposeService.exceptionKeys.flatMap { key in
             (project.root["x-mesh"]?[key]?.items ?? []).filter {
                 !matched.contains("\(key) \($0.text ?? "")")

@@ -12,7 +12,9 @@ extension ComposeService {
                     if let part = try item[key]?.string(key) { text += ":" + part }
                 }
             }
-            let device = try item.checked { () throws(ConfigurationError) in try Device(parsing: text) }
+            let device = try item.withSourceLocation { () throws(ConfigurationError) in
+                try Device(parsing: text)
+            }
             // Mount a device path as a volume, so that hosts of earlier releases can run the service too.
             guard case .path(let path, let target, let permissions) = device, !(path + target).contains(":")
             else {
@@ -20,7 +22,7 @@ extension ComposeService {
                 continue
             }
             if !permissions.contains("r") || !permissions.contains("w") {
-                tell(
+                addFinding(
                     .otherwise("the program has your user's permissions on \(path), not :\(permissions)"),
                     at: item.line)
             }
@@ -46,13 +48,15 @@ extension ComposeService {
             }
             for name in names {
                 let text = name.contains("=") ? name : "\(kind)=\(name)"
-                add(try item.checked { () throws(ConfigurationError) in try Device(parsing: text) })
+                add(
+                    try item.withSourceLocation { () throws(ConfigurationError) in try Device(parsing: text) }
+                )
             }
         }
     }
 
     /// Adds the GPUs that `NVIDIA_VISIBLE_DEVICES` selects, as NVIDIA's runtime does, unless another key already requests GPUs.
-    mutating func addDevicesOfRuntime(_ value: ComposeValue) throws(FileNote) {
+    mutating func addNvidiaRuntimeDevices(_ value: ComposeValue) throws(FileNote) {
         guard !configuration.image.devices.contains(where: { !$0.hostDeviceName.hasPrefix("/") })
         else { return }
         let start = "NVIDIA_VISIBLE_DEVICES="
@@ -60,7 +64,7 @@ extension ComposeService {
             configuration.image.environment.last { $0.hasPrefix(start) }?.dropFirst(start.count) ?? "all"
         for name in names.split(separator: ",") where name != "void" && name != "none" {
             add(
-                try value.checked { () throws(ConfigurationError) in
+                try value.withSourceLocation { () throws(ConfigurationError) in
                     try Device(parsing: "nvidia.com/gpu=\(name)")
                 })
         }

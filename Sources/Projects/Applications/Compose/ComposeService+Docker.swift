@@ -9,19 +9,19 @@ extension ComposeService {
     static func isDockerSocket(_ path: String) -> Bool { dockerSockets.contains { path.hasSuffix("/" + $0) } }
 
     mutating func mountDockerSocket(at target: String, _ item: ComposeValue) throws(FileNote) {
-        let location = try item.checked { () throws(ConfigurationError) in
+        let location = try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.volumeTarget(target)
         }
         configuration.image.volumes.removeAll { $0.target == location }
         configuration.image.volumes.append(.dockerSocket(at: location))
-        tell(
+        addFinding(
             .otherwise(
                 "\(location) is mesh's Docker API, which is read-only and shows only this project"),
             at: item.line)
     }
 
     mutating func readAPISocket(_ value: ComposeValue) throws(FileNote) {
-        if try value.flag("use_api_socket") { try mountDockerSocket(at: "/var/run/docker.sock", value) }
+        if try value.boolean("use_api_socket") { try mountDockerSocket(at: "/var/run/docker.sock", value) }
     }
 }
 
@@ -34,7 +34,7 @@ extension ComposeWorkload {
     /// Stores the service's labels for the Docker API.
     ///
     /// - Parameter value: the service's definition, which has already been parsed without errors.
-    mutating func keepLabels(of value: ComposeValue) {
+    mutating func storeLabels(of value: ComposeValue) {
         let own = (try? value["labels"]?.pairs()) ?? []
         let ports = (value["expose"]?.items ?? []).compactMap(\.text).joined(separator: " ")
         let notes = [

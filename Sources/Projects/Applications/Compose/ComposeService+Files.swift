@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension ComposeService {
-    static let noEngine = ComposeKey.Fate.refused(
+    static let noEngine = ComposeKey.Handling.refused(
         "there is no container engine to connect to",
         fix:
             "use mesh ps and mesh logs for status, and Caddy to route to services by name "
@@ -24,22 +24,24 @@ extension ComposeService {
     mutating func readVolumes(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             if let text = item.text {
-                try readShort(text, item)
+                try readShortSyntaxMount(text, item)
             } else {
-                if item.isSplit(unless: ["target", "type", "source"]) { _ = try item.entry(joint: ":") }
-                try readLong(item)
+                if item.isAccidentalMapping(unless: ["target", "type", "source"]) {
+                    _ = try item.entry(joint: ":")
+                }
+                try readLongSyntaxMount(item)
             }
         }
     }
 
     /// Reads a mount in the short syntax: `SOURCE:TARGET:OPTIONS`, or only a target.
-    private mutating func readShort(_ text: String, _ item: ComposeValue) throws(FileNote) {
+    private mutating func readShortSyntaxMount(_ text: String, _ item: ComposeValue) throws(FileNote) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 3, parts.allSatisfy({ !$0.isEmpty }) else {
             throw item.note(
                 "the volume \"\(text)\" isn't SOURCE:TARGET", fix: "write NAME:/DIR or ./DIR:/DIR")
         }
-        guard parts.count > 1 else { return try mount(.named(nameless(text)), at: text, item) }
+        guard parts.count > 1 else { return try mount(.named(anonymousVolumeName(text)), at: text, item) }
         var isReadOnly = false
         var propagation: MountPropagation = .none
         for option in parts.count > 2 ? parts[2].split(separator: ",") : [] {
@@ -57,7 +59,7 @@ extension ComposeService {
         }
         try mount(
             try source(parts[0], item), at: parts[1], isReadOnly: isReadOnly,
-            isMade: ComposeService.isPath(parts[0]) && !ComposeService.isFile(parts[0], at: parts[1]),
+            isMade: ComposeService.isPath(parts[0]) && !ComposeService.looksLikeFile(parts[0], at: parts[1]),
             propagation: propagation, item)
     }
 
@@ -68,24 +70,27 @@ extension ComposeService {
     /// Parses a mount's source, which is either a host path or the name of a volume.
     func source(_ text: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         ComposeService.isPath(text)
-            ? .path(item.source.whole(text, home: readerContext.home)) : try named(text, item)
+            ? .path(item.source.absolutePath(text, home: readerContext.home))
+            : try namedVolumeSource(text, item)
     }
 
-    private mutating func readLong(_ item: ComposeValue) throws(FileNote) {
+    private mutating func readLongSyntaxMount(_ item: ComposeValue) throws(FileNote) {
         guard let target = try item["target"]?.string("target") else {
             throw item.note("a volume has no target", fix: "add target: /DIR")
         }
-        let isReadOnly = try item["read_only"]?.flag("read_only") ?? false
+        let isReadOnly = try item["read_only"]?.boolean("read_only") ?? false
         let source = try item["source"]?.string("source")
         switch try item["type"]?.string("type") ?? "volume" {
         case "volume":
-            let location = try source.map { (name) throws(FileNote) in try named(name, item) }
-            try mount(location ?? .named(nameless(target)), at: target, isReadOnly: isReadOnly, item)
+            let location = try source.map { (name) throws(FileNote) in try namedVolumeSource(name, item) }
+            try mount(
+                location ?? .named(anonymousVolumeName(target)), at: target, isReadOnly: isReadOnly, item)
         case "bind":
             guard let source else { throw item.note("a bind mount has no source", fix: "add source: /DIR") }
-            let path = item.source.whole(source, home: readerContext.home)
+            let path = item.source.absolutePath(source, home: readerContext.home)
             let isMade =
-                try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
+                try item["bind"]?["create_host_path"]?.boolean("create_host_path")
+                ?? !ComposeService.looksLikeFile(
                     source, at: target)
             let word: String = try item["bind"]?["propagation"]?.string("propagation") ?? ""
             // Tolerate an unknown propagation mode, because earlier releases accepted any value.
@@ -101,7 +106,7 @@ extension ComposeService {
 
     /// Returns whether both the source and the target look like file names. A missing source is then not created, because a
     /// directory in its place would hide the mistake.
-    private static func isFile(_ source: String, at target: String) -> Bool {
+    private static func looksLikeFile(_ source: String, at target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
             guard let dot = name.lastIndex(of: ".") else { return false }
@@ -112,12 +117,12 @@ extension ComposeService {
     }
 
     /// Returns the name of an anonymous volume, which is derived from its mount point.
-    private func nameless(_ target: String) -> String {
+    private func anonymousVolumeName(_ target: String) -> String {
         ComposeWorkload.ImageVolume(owner: configuration.workload, target: target).name
     }
 
     /// Resolves a volume that the top-level `volumes:` declares.
-    func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
+    func namedVolumeSource(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.note(
                 "the volume \(name) isn't defined in the top-level volumes",
@@ -127,7 +132,7 @@ extension ComposeService {
         }
         let value = entry.value
         var source = Volume.Source.named(
-            try value.checked { () throws(ConfigurationError) in
+            try value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeName(project.volumeName(entry))
             })
         let driver = try value["driver"]?.string("driver") ?? "local"
@@ -143,7 +148,7 @@ extension ComposeService {
         let device = options?["device"]?.text ?? ""
         let words = (options?["o"]?.text ?? "").split(separator: ",")
         if words.contains("bind") || words.contains("rbind"), !device.isEmpty {
-            source = .path(value.source.whole(device, home: readerContext.home))
+            source = .path(value.source.absolutePath(device, home: readerContext.home))
         } else if type == "tmpfs" {
             let size = words.first { $0.hasPrefix("size=") }.flatMap {
                 ConfigurationGrammar.bytes(String($0.dropFirst(5)))
@@ -179,19 +184,19 @@ extension ComposeService {
             return try mountDockerSocket(at: target, item)
         }
         if case .path(let path) = source, let why = ComposeService.obstacle(to: path) {
-            return tell(.otherwise("\(path) isn't mounted, because \(why)"), at: item.line)
+            return addFinding(.otherwise("\(path) isn't mounted, because \(why)"), at: item.line)
         }
         if case .path(let path) = source, path.contains(":") || path.contains(",") {
             throw item.note("the path \(path) contains a colon or a comma", fix: "rename it")
         }
-        let location = try item.checked { () throws(ConfigurationError) in
+        let location = try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.volumeTarget(target)
         }
         if case .path(let path) = source {
             workload.hostPaths.append(
                 .init(path: path, isMade: isMade, file: item.source.path, line: item.line))
-            if let difference = propagation.difference(at: location, isReadOnly: isReadOnly) {
-                tell(difference, at: item.line)
+            if let difference = propagation.deviation(at: location, isReadOnly: isReadOnly) {
+                addFinding(difference, at: item.line)
             }
         }
         configuration.image.volumes.removeAll { $0.target == location }
@@ -204,19 +209,19 @@ extension ComposeService {
 
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
         var seen: Set<String> = [entry.key]
-        try takeVolumes(value, isReadOnly: false, &seen)
+        try inheritVolumes(value, isReadOnly: false, &seen)
         // Start after the source service, which populates new volumes from its image. A `pre_start` step is exempt, because it
         // runs before its service.
         for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
-        where !project.steps.contains(entry.key) && !project.hasNone(name) && name != entry.key {
-            if let other = names.workloads[name] { need(other, .started) }
+        where !project.steps.contains(entry.key) && !project.hasZeroReplicas(name) && name != entry.key {
+            if let other = names.workloads[name] { addDependency(other, .started) }
         }
     }
 
     /// Adds the volumes of the services in `volumes_from`, recursively.
     ///
     /// - Parameter seen: the services whose volumes were already added.
-    private mutating func takeVolumes(
+    private mutating func inheritVolumes(
         _ value: ComposeValue, isReadOnly: Bool, _ seen: inout Set<String>
     ) throws(FileNote) {
         for item in value.items {
@@ -246,13 +251,13 @@ extension ComposeService {
             }
             workload.hostPaths += reader.workload.hostPaths
             if let further = other.value["volumes_from"] {
-                try takeVolumes(further, isReadOnly: isReadOnly, &seen)
+                try inheritVolumes(further, isReadOnly: isReadOnly, &seen)
             }
         }
     }
 
     /// Reads `tmpfs` entries such as `/run:size=64m`.
-    mutating func readMemoryDirectories(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTmpfs(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let parts = try item.string("tmpfs").split(separator: ":", maxSplits: 1).map(String.init)
             guard let target = parts.first else { continue }
@@ -270,20 +275,20 @@ extension ComposeService {
     }
 
     mutating func readReadOnly(_ value: ComposeValue) throws(FileNote) {
-        configuration.image.isReadOnly = try value.flag("read_only")
+        configuration.image.isReadOnly = try value.boolean("read_only")
     }
 
     // MARK: Secrets and configs
 
     mutating func readSecrets(_ value: ComposeValue) throws(FileNote) {
-        try readGranted(value, "secrets", directory: "/run/secrets/")
+        try readSecretsOrConfigs(value, "secrets", directory: "/run/secrets/")
     }
 
     mutating func readConfigs(_ value: ComposeValue) throws(FileNote) {
-        try readGranted(value, "configs", directory: "/")
+        try readSecretsOrConfigs(value, "configs", directory: "/")
     }
 
-    private mutating func readGranted(
+    private mutating func readSecretsOrConfigs(
         _ value: ComposeValue, _ section: String, directory: String
     ) throws(FileNote) {
         for item in value.items {
@@ -297,7 +302,7 @@ extension ComposeService {
             let location = target.hasPrefix("/") ? target : directory + target
             let content = try source(of: entry, isSecret: section == "secrets")
             if case .output(let command) = content {
-                tell(.otherwise("mesh apply reads \(name) from \(command.words[0])"), at: item.line)
+                addFinding(.otherwise("mesh apply reads \(name) from \(command.words[0])"), at: item.line)
             }
             let hasOwner = ["uid", "gid", "mode"].contains { item[$0] != nil }
             if case .copy(let file) = content, !hasOwner {
@@ -306,7 +311,7 @@ extension ComposeService {
                 continue
             }
             // Validate the name, because it becomes part of a path.
-            let volume = try item.checked { () throws(ConfigurationError) in
+            let volume = try item.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeName(
                     "\(section).\(name)" + (hasOwner ? ".\(configuration.workload.name)" : ""))
             }

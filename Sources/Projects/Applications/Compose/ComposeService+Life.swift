@@ -7,14 +7,14 @@ import Workloads
 extension ComposeService {
     // MARK: Start dependencies
 
-    mutating func need(_ workload: WorkloadName, _ condition: StartDependency.Condition) {
+    mutating func addDependency(_ workload: WorkloadName, _ condition: StartDependency.Condition) {
         guard !configuration.needs.contains(where: { $0.workload == workload }) else { return }
         configuration.needs.append(StartDependency(workload: workload, condition: condition))
     }
 
-    mutating func readNeeds(_ value: ComposeValue) throws(FileNote) {
+    mutating func readDependsOn(_ value: ComposeValue) throws(FileNote) {
         for entry in try value.pairs(separators: "") {
-            let isRequired = try entry.value["required"]?.flag("required") ?? true
+            let isRequired = try entry.value["required"]?.boolean("required") ?? true
             guard let workload = names.workloads[entry.key] else {
                 if !isRequired { continue }
                 let isThere = project.root["services"]?[entry.key] != nil
@@ -27,26 +27,26 @@ extension ComposeService {
                         : "use a service from this file")
             }
             // Don't wait for a service without instances.
-            if project.hasNone(entry.key) { continue }
+            if project.hasZeroReplicas(entry.key) { continue }
             let condition = try entry.value["condition"]?.string("condition") ?? "service_started"
-            let need = try entry.value.checked { () throws(ConfigurationError) in
+            let need = try entry.value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.startDependency(
                     "\(workload.name):\(condition)", namespace: workload.namespace)
             }
             configuration.needs.removeAll { $0.workload == workload }
-            self.need(workload, need.condition)
+            self.addDependency(workload, need.condition)
         }
     }
 
     // MARK: Health
 
     mutating func readHealth(_ value: ComposeValue) throws(FileNote) {
-        if try value["disable"]?.flag("disable") == true {
+        if try value["disable"]?.boolean("disable") == true {
             workload.isUnchecked = true
             return
         }
         guard let test = value["test"], !test.isNull else {
-            return tell(.otherwise("the image's health check applies, with the image's intervals"))
+            return addFinding(.otherwise("the image's health check applies, with the image's intervals"))
         }
         let check: HealthCheck?
         if let text = test.text {
@@ -54,7 +54,7 @@ extension ComposeService {
                 text.isEmpty || text == "NONE" ? nil : HealthCheck(test: .command(["/bin/sh", "-c", text]))
         } else {
             let words = try test.strings("test")
-            check = try test.checked { () throws(ConfigurationError) in
+            check = try test.withSourceLocation { () throws(ConfigurationError) in
                 // With `CMD-SHELL`, pass any additional words to the shell as its own arguments.
                 words.first == "CMD-SHELL" && words.count > 2
                     ? HealthCheck(test: .command(["/bin/sh", "-c"] + words.dropFirst()))
@@ -85,7 +85,9 @@ extension ComposeService {
     private func duration(_ value: ComposeValue?, _ key: String) throws(FileNote) -> MonotonicTime.Duration? {
         guard let value, !value.isNull else { return nil }
         let text = try value.string(key)
-        return try value.checked { () throws(ConfigurationError) in try ConfigurationGrammar.duration(text) }
+        return try value.withSourceLocation { () throws(ConfigurationError) in
+            try ConfigurationGrammar.duration(text)
+        }
     }
 
     // MARK: Restarting and stopping
@@ -94,11 +96,11 @@ extension ComposeService {
         // Read the value as text, because some YAML writers treat an unquoted `no` as a boolean.
         var text = try value.string("restart")
         if text.lowercased().hasPrefix("on-failure:") {
-            tell(.otherwise("the program is restarted indefinitely, with backoff"))
+            addFinding(.otherwise("the program is restarted indefinitely, with backoff"))
             text = "on-failure"
         }
         guard !text.isEmpty else { return }
-        configuration.restart = try value.checked { () throws(ConfigurationError) in
+        configuration.restart = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.restartPolicy(text)
         }
         workload.forbidsRestart = configuration.restart == .never
@@ -106,27 +108,27 @@ extension ComposeService {
 
     mutating func readStopSignal(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("stop_signal")
-        configuration.image.stopSignal = try value.checked { () throws(ConfigurationError) in
+        configuration.image.stopSignal = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.stopSignal(text)
         }
     }
 
     mutating func readInit(_ value: ComposeValue) throws(FileNote) {
-        configuration.hasInit = try value.flag("init")
+        configuration.hasInit = try value.boolean("init")
     }
 
-    mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
+    mutating func readStopGracePeriod(_ value: ComposeValue) throws(FileNote) {
         workload.stopTimeout = try duration(value, "stop_grace_period")
     }
 
     mutating func readLogging(_ value: ComposeValue) throws(FileNote) {
         let driver = try value["driver"]?.string("driver") ?? "json-file"
         guard ["json-file", "local", "journald", ""].contains(driver) else {
-            return tell(.otherwise("output goes to mesh logs, not to \(driver)"))
+            return addFinding(.otherwise("output goes to mesh logs, not to \(driver)"))
         }
         guard let size = value["options"]?["max-size"]?.text else { return }
         let files = value["options"]?["max-file"]?.text.map { ",keep=\($0)" } ?? ""
-        configuration.log = try value.checked { () throws(ConfigurationError) in
+        configuration.log = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.outputRetention(size + files)
         }
     }
@@ -135,7 +137,7 @@ extension ComposeService {
 
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("scale")
-        configuration.placement.count = try value.checked { () throws(ConfigurationError) in
+        configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.instances(text)
         }
     }
@@ -183,7 +185,7 @@ extension ComposeService {
 
     private mutating func reserve(_ text: String, _ value: ComposeValue) throws(FileNote) {
         var reserve = configuration.placement.reserve
-        try value.checked { () throws(ConfigurationError) in
+        try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseResourceRequest(text, into: &reserve)
         }
         configuration.placement.reserve = reserve
@@ -194,10 +196,10 @@ extension ComposeService {
         let text = try value.string("constraints").filter { $0 != " " }
         let subjects = [("node.hostname", "host"), ("node.labels.", ""), ("engine.labels.", "")]
         guard let (subject, label) = subjects.first(where: { text.hasPrefix($0.0) }) else {
-            return tell(
+            return addFinding(
                 .otherwise("hosts are selected only by name and label, not by \(text)"))
         }
-        let condition = try value.checked { () throws(ConfigurationError) in
+        let condition = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.hostConstraint(label + text.dropFirst(subject.count))
         }
         configuration.placement.conditions.append(condition)
@@ -212,19 +214,21 @@ extension ComposeService {
         "as": 9, "locks": 10, "sigpending": 11, "msgqueue": 12, "nice": 13, "rtprio": 14, "rttime": 15,
     ]
 
-    mutating func readLimits(_ value: ComposeValue) throws(FileNote) {
+    mutating func readUlimits(_ value: ComposeValue) throws(FileNote) {
         for entry in value.entries {
             guard let resource = ComposeService.limitNumbers[entry.key] else {
                 throw entry.value.note(
                     "unknown ulimit \(entry.key)", fix: "use a name such as nofile, nproc or memlock")
             }
-            let soft = try ComposeService.amount(entry.value["soft"] ?? entry.value["hard"] ?? entry.value)
-            let hard = try ComposeService.amount(entry.value["hard"] ?? entry.value["soft"] ?? entry.value)
+            let soft = try ComposeService.ulimitValue(
+                entry.value["soft"] ?? entry.value["hard"] ?? entry.value)
+            let hard = try ComposeService.ulimitValue(
+                entry.value["hard"] ?? entry.value["soft"] ?? entry.value)
             workload.limits.append(.init(resource: resource, soft: soft, hard: max(soft, hard)))
         }
     }
 
-    private static func amount(_ value: ComposeValue) throws(FileNote) -> UInt64 {
+    private static func ulimitValue(_ value: ComposeValue) throws(FileNote) -> UInt64 {
         let text = try value.string("ulimits")
         if text == "-1" || text == "unlimited" { return .max }
         guard let number = UInt64(text) else {
@@ -241,7 +245,7 @@ extension ComposeService {
     }
 
     /// Rejects a setting that would share a resource that is private to each service. `what` names that resource.
-    mutating func readSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
+    mutating func rejectSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
         let text = try value.string(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }
         throw value.note("a service can't share its \(what) with \(text)", fix: "remove the key")

@@ -8,7 +8,7 @@ extension ComposeService {
     mutating func readLimit(_ value: ComposeValue, of what: String) throws(FileNote) {
         var limits = configuration.limits
         let text = try value.string(what)
-        try value.checked { () throws(ConfigurationError) in
+        try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.limit("\(what)=\(text)", into: &limits)
         }
         configuration.limits = limits

@@ -17,7 +17,7 @@ extension ComposeService {
                 "the network \(network) isn't defined in the top-level networks",
                 fix: "add \"\(network):\" there")
         }
-        let crowd = names.largestNetwork(of: entry.key)
+        let crowd = names.largestNetworkSize(of: entry.key)
         guard crowd - 1 <= Limits.configurationListMaximum || value["x-mesh"]?["calls"] != nil else {
             throw (value["networks"] ?? value).note(
                 "\(crowd) services are in one network, but each can call at most "
@@ -30,10 +30,10 @@ extension ComposeService {
         if crowd > 0, value["x-mesh"]?["calls"] == nil {
             workload.ownCalls = [.init(target: configuration.workload, port: nil)]
         }
-        if names.hasWayOut(entry.key) {
+        if names.hasExternalNetwork(entry.key) {
             for location in ["public", "lan"] {
                 configuration.egress.append(
-                    try value.checked { () throws(ConfigurationError) in
+                    try value.withSourceLocation { () throws(ConfigurationError) in
                         try WorkloadConfiguration.Egress(parsing: location)
                     })
             }
@@ -42,7 +42,7 @@ extension ComposeService {
     }
 
     /// Adds an alias, given as `NAME=TARGET`. Skips a name that is already defined, or is invalid and so couldn't be looked up anyway.
-    private mutating func know(_ text: String) {
+    private mutating func addAlias(_ text: String) {
         guard
             let name = try? ConfigurationGrammar.nameAlias(text, namespace: configuration.workload.namespace),
             !configuration.names.contains(where: { $0.name == name.name })
@@ -76,14 +76,15 @@ extension ComposeService {
         for item in value.items {
             let parts = try item.string("links").split(separator: ":").map(String.init)
             guard let service = parts.first, let workload = names.workloads[service] else {
-                throw item.note("there is no service \(item.spelling)", fix: "use a service from this file")
+                throw item.note(
+                    "there is no service \(item.diagnosticDescription)", fix: "use a service from this file")
             }
             if parts.count > 1 {
                 let name = parts[1].lowercased()
                 configuration.names.removeAll { $0.name == name }
-                know("\(name)=\(workload)")
+                addAlias("\(name)=\(workload)")
             }
-            if !project.hasNone(service) { need(workload, .started) }
+            if !project.hasZeroReplicas(service) { addDependency(workload, .started) }
         }
     }
 
@@ -96,7 +97,7 @@ extension ComposeService {
                     address = String(address.dropFirst().dropLast())
                 }
                 guard address != "host-gateway" else {
-                    tell(
+                    addFinding(
                         .otherwise(
                             "\(entry.key) doesn't resolve, because host programs are unreachable "
                                 + "at the host's "
@@ -105,7 +106,7 @@ extension ComposeService {
                         ))
                     continue
                 }
-                let name = try item.checked { () throws(ConfigurationError) in
+                let name = try item.withSourceLocation { () throws(ConfigurationError) in
                     try ConfigurationGrammar.nameAlias(
                         "\(entry.key)=\(address)", namespace: configuration.workload.namespace)
                 }
@@ -114,7 +115,7 @@ extension ComposeService {
                         "\"\(address)\" is not a valid address", fix: "write \(entry.key)=192.0.2.7")
                 }
                 if let other = addresses.updateValue(address, forKey: name.name), other != address {
-                    tell(.otherwise("\(entry.key) resolves only to \(address), not to \(other)"))
+                    addFinding(.otherwise("\(entry.key) resolves only to \(address), not to \(other)"))
                 }
                 configuration.names.removeAll { $0.name == name.name }
                 configuration.names.append(name)
@@ -164,7 +165,7 @@ extension ComposeService {
                 }
                 publication.port = ServicePort(port, entry.flowProtocol)
                 let kind = entry.flowProtocol == .udp ? "/udp" : ""
-                tell(
+                addFinding(
                     .otherwise(
                         "\(target)\(kind) is published on the free host port \(port)\(kind)"))
             }
@@ -189,7 +190,7 @@ struct PortEntry: Hashable {
         if let text = item.text {
             try self.init(short: text, item)
         } else {
-            if item.isSplit(unless: ["target"]) { _ = try item.entry(joint: ":") }
+            if item.isAccidentalMapping(unless: ["target"]) { _ = try item.entry(joint: ":") }
             try self.init(long: item)
         }
         // Treat either wildcard address as all addresses, both IPv4 and IPv6.
@@ -238,12 +239,14 @@ struct PortEntry: Hashable {
     }
 
     private static func flowProtocol(_ text: String, _ item: ComposeValue) throws(FileNote) -> FlowProtocol {
-        try item.checked { () throws(ConfigurationError) in try ConfigurationGrammar.flowProtocol(text) }
+        try item.withSourceLocation { () throws(ConfigurationError) in
+            try ConfigurationGrammar.flowProtocol(text)
+        }
     }
 
     private static func ports(_ text: String, _ item: ComposeValue) throws(FileNote) -> ClosedRange<UInt16> {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
-        let ports = try item.checked { () throws(ConfigurationError) in
+        let ports = try item.withSourceLocation { () throws(ConfigurationError) in
             var ports: [UInt16] = []
             for end in ends { ports.append(try ConfigurationGrammar.port(end)) }
             return ports

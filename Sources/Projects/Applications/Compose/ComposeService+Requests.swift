@@ -52,7 +52,8 @@ extension ComposeService {
         for item in fields["requests"]?.items ?? [] {
             let rule: String = try item.string("requests")
             rules.append(
-                try item.checked { () throws(ConfigurationError) in try RequestRule(parsing: rule).description
+                try item.withSourceLocation { () throws(ConfigurationError) in
+                    try RequestRule(parsing: rule).description
                 })
         }
         return rules.isEmpty ? text : text + "=" + rules.joined(separator: ", ")

@@ -16,18 +16,19 @@ extension ComposeService {
                 fix: "write x-mesh: {command: pass show \(entry.key)}")
         }
         if let command = own?["command"] {
-            let words = try ComposeService.secretWords(command)
+            let words = try ComposeService.parseSecretCommand(command)
             return .output(SecretCommand(words, in: command.source.directory, for: entry.key))
         }
         guard let file = entry.value["file"] else { return .text(try content(of: entry)) }
-        let path = file.source.whole(try file.string("file"), home: readerContext.home)
-        guard try own?["decrypt"]?.flag("decrypt") ?? isSecret, let command = readerContext.decryption(path)
+        let path = file.source.absolutePath(try file.string("file"), home: readerContext.home)
+        guard try own?["decrypt"]?.boolean("decrypt") ?? isSecret,
+            let command = readerContext.decryption(path)
         else { return .copy(path) }
         return .output(command)
     }
 
     /// Parses the command that prints a secret. No shell runs it, so that a variable's value can't inject a command.
-    private static func secretWords(_ value: ComposeValue) throws(FileNote) -> [String] {
+    private static func parseSecretCommand(_ value: ComposeValue) throws(FileNote) -> [String] {
         let words: [String]
         if let text = value.text {
             guard let split = CommandWords(text) else {

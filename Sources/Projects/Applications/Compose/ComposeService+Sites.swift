@@ -30,7 +30,7 @@ extension ComposeService {
     }
 
     /// Sets the port of each site that has none, if the service exposes exactly one port.
-    mutating func completeSites() {
+    mutating func assignDefaultSitePorts() {
         guard exposedPorts.count == 1 else { return }
         for index in configuration.placement.sites.indices
         where configuration.placement.sites[index].port == nil {
@@ -40,7 +40,7 @@ extension ComposeService {
 
     /// A suggested `site:` setting equivalent to the service's proxy labels or `VIRTUAL_HOST`. Nil if it has neither, or already
     /// has a site.
-    var siteOffer: FileNote? {
+    var siteSuggestion: FileNote? {
         guard configuration.placement.sites.isEmpty else { return nil }
         let variables = (try? value["environment"]?.pairs()) ?? []
         func variable(_ name: String) -> String? { variables.last { $0.key == name }?.value.text }

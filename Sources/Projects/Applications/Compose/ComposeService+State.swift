@@ -9,7 +9,7 @@ extension ComposeService {
     /// program.
     mutating func readState(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("state")
-        let consistency = try value.checked { () throws(ConfigurationError) in
+        let consistency = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.consistency(text)
         }
         guard consistency != .none else { return }
@@ -19,7 +19,7 @@ extension ComposeService {
         configuration.user = .automatic
         configuration.command = host.stateRelay
         configuration.restart = .always
-        configuration.health = try value.checked { () throws(ConfigurationError) in
+        configuration.health = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.healthCheck("tcp://localhost:6379")
         }
         configuration.health?.restarts = false
@@ -28,14 +28,14 @@ extension ComposeService {
         workload.files = []
         workload.grantedPaths = []
         workload.volumeSources = []
-        tell(
+        addFinding(
             .otherwise(
                 "no image is run: mesh's state store serves the requests, and all instances of "
                     + "\(entry.key) share it"
             ))
     }
 
-    mutating func offerState() {
+    mutating func suggestStateStore() {
         let name =
             configuration.image.name.split(separator: "/").last?.prefix { $0 != ":" && $0 != "@" } ?? ""
         guard ["redis", "valkey", "keydb"].contains(name), configuration.consistency == .none,
@@ -66,7 +66,7 @@ extension ComposeService {
             )
         }
         for key in ["command", "entrypoint", "environment", "env_file", "volumes", "configs", "secrets"] {
-            tell(.otherwise("has no effect with state:, because no image is run"), of: key)
+            addFinding(.otherwise("has no effect with state:, because no image is run"), of: key)
         }
         if !settings.others.isEmpty {
             workload.warnings.append(

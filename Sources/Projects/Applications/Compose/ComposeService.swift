@@ -18,7 +18,7 @@ package struct ComposeService {
     private(set) var findings: [ComposeFinding] = []
     var offers: [FileNote] = []
     var routes: [TraefikLabels.Route] = []
-    /// See `TraefikLabels.openMiddlewares`.
+    /// See `TraefikLabels.unrestrictedMiddlewares`.
     var openMiddlewares: Set<String> = []
     /// The line, key path and file of the key that is being read.
     private var location = (line: 1, key: "", file: "")
@@ -49,41 +49,43 @@ package struct ComposeService {
         workload.configuration.restart = .never
         workload.configuration.serves = [.any]
         workload.sharesVolumes = project.volumeSources.contains(entry.key)
-        attempt(entry) { (service) throws(FileNote) in try service.readNetworks() }
+        readKey(entry) { (service) throws(FileNote) in try service.readNetworks() }
         for row in ComposeKey.service {
             guard let reader = row.read, let found = value.entry(named: row.name) else { continue }
             // Skip `x-mesh` here, because it is read last.
             if row.name == "x-mesh" { continue }
-            attempt(found) { (service) throws(FileNote) in try reader(&service, found.value) }
+            readKey(found) { (service) throws(FileNote) in try reader(&service, found.value) }
         }
         if value["image"] == nil, value["build"] == nil, value["x-mesh"]?["state"] == nil {
-            attempt(entry) { (service) throws(FileNote) in
+            readKey(entry) { (service) throws(FileNote) in
                 throw service.value.note("the service has neither image nor build", fix: "add image: NAME")
             }
         }
         if let runtime = value.entries.first(where: { $0.key == "runtime" }), runtime.value.text == "nvidia" {
-            attempt(runtime) { (service) throws(FileNote) in try service.addDevicesOfRuntime(runtime.value) }
+            readKey(runtime) { (service) throws(FileNote) in
+                try service.addNvidiaRuntimeDevices(runtime.value)
+            }
         }
         if let own = value.entries.first(where: { $0.key == "x-mesh" }) {
-            attempt(own) { (service) throws(FileNote) in try service.readOwn(own.value) }
+            readKey(own) { (service) throws(FileNote) in try service.readMeshExtension(own.value) }
         }
         if value["x-mesh"]?["state"] == nil {
-            attempt(entry) { (service) throws(FileNote) in
+            readKey(entry) { (service) throws(FileNote) in
                 try service.readDefaults(service.project.root["x-mesh"])
             }
         }
         if !findings.contains(where: \.isRefusal) {
             location = (entry.line, "services.\(entry.key)", value.source.path)
             for contradiction in configuration.contradictions() {
-                tell(.refused(contradiction.error.what, fix: contradiction.error.fix))
+                addFinding(.refused(contradiction.error.what, fix: contradiction.error.fix))
             }
             location = (
                 value["x-mesh"]?.line ?? entry.line, "services.\(entry.key).x-mesh",
                 (value["x-mesh"] ?? value).source.path
             )
-            for doubt in configuration.httpWarnings() { tell(.otherwise("\(doubt.error)")) }
+            for doubt in configuration.httpWarnings() { addFinding(.otherwise("\(doubt.error)")) }
         }
-        offerState()
+        suggestStateStore()
         addProxyVariables()
     }
 
@@ -100,7 +102,7 @@ package struct ComposeService {
         }
     }
 
-    private mutating func attempt(
+    private mutating func readKey(
         _ entry: ComposeValue.Entry, _ body: (inout ComposeService) throws(FileNote) -> Void
     ) {
         let path = "services.\(self.entry.key)"
@@ -120,13 +122,13 @@ package struct ComposeService {
     /// Records how the current key is handled.
     ///
     /// - Parameter line: the line to report, if it differs from the key's line.
-    mutating func tell(_ fate: ComposeKey.Fate, at line: Int? = nil) {
+    mutating func addFinding(_ fate: ComposeKey.Handling, at line: Int? = nil) {
         findings.append(
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
     }
 
     /// Records how another key of the service is handled, if the file has it.
-    mutating func tell(_ fate: ComposeKey.Fate, of key: String) {
+    mutating func addFinding(_ fate: ComposeKey.Handling, of key: String) {
         guard let found = value.entry(named: key) else { return }
         findings.append(
             ComposeFinding(
@@ -134,8 +136,8 @@ package struct ComposeService {
                 fate: fate))
     }
 
-    mutating func refuseTrue(_ value: ComposeValue, _ fate: ComposeKey.Fate) throws(FileNote) {
-        if try value.flag(location.key) { tell(fate) }
+    mutating func rejectIfTrue(_ value: ComposeValue, _ fate: ComposeKey.Handling) throws(FileNote) {
+        if try value.boolean(location.key) { addFinding(fate) }
     }
 
     // MARK: Image and command
@@ -146,7 +148,7 @@ package struct ComposeService {
             throw value.note("\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
         }
         // Normalize the name as a mesh config does, so that the next `mesh apply` detects no change.
-        configuration.image.name = try value.checked { () throws(ConfigurationError) in
+        configuration.image.name = try value.withSourceLocation { () throws(ConfigurationError) in
             try ImageName(parsing: name).shortName
         }
     }
@@ -157,9 +159,10 @@ package struct ComposeService {
         case "never": workload.pulling = .never
         case "build": workload.pulling = .builds
         case "missing", "if_not_present": break
-        case "daily", "weekly": tell(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
+        case "daily", "weekly":
+            addFinding(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
         case let text where text.hasPrefix("every_"):
-            tell(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
+            addFinding(.otherwise("the image is pulled once; mesh apply --pull pulls it again"))
         case let text:
             throw value.note(
                 "unknown pull_policy \"\(text)\"", fix: "use always, missing, never or build")
@@ -167,17 +170,18 @@ package struct ComposeService {
     }
 
     mutating func readCommand(_ value: ComposeValue) throws(FileNote) {
-        configuration.command = try words(value, "command")
+        configuration.command = try commandArguments(value, "command")
     }
 
     mutating func readEntrypoint(_ value: ComposeValue) throws(FileNote) {
-        let words = try words(value, "entrypoint")
+        let words = try commandArguments(value, "entrypoint")
         // An empty entrypoint clears the image's.
         configuration.image.entrypoint = words.isEmpty && !value.isNull ? [""] : words
     }
 
     /// Returns a command's arguments. A list is used as it is, and a string is split as a shell would split it.
-    private mutating func words(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
+    private mutating func commandArguments(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String]
+    {
         guard value.text != nil else { return try value.strings(key) }
         let text = try value.string(key)
         guard let command = CommandWords(text) else {
@@ -185,7 +189,7 @@ package struct ComposeService {
                 "unterminated quote in \(key)", fix: "add the closing quote, or use a list of arguments")
         }
         if let sign = command.firstOperator {
-            tell(
+            addFinding(
                 .otherwise(
                     "not run by a shell, so \(sign) is passed literally; use [sh, -c, \"…\"] for a shell"))
         }
@@ -202,7 +206,7 @@ package struct ComposeService {
                 entry.value.isNull
                 ? project.variable(entry.key, for: entry.value) : try ComposeService.variable(entry)
             if text == nil, entry.key.contains(":") {
-                tell(
+                addFinding(
                     .otherwise(
                         "\"\(entry.key.prefix { $0 != ":" }.prefix(80)):…\" has no = in it, and sets nothing: write NAME=value"
                     ),
@@ -226,7 +230,7 @@ package struct ComposeService {
     private mutating func setEnvironment(_ variables: [String], _ value: ComposeValue) throws(FileNote) {
         let variables = variables.lastOfEachName
         for variable in variables {
-            _ = try value.checked { () throws(ConfigurationError) in
+            _ = try value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.environmentVariable(variable)
             }
         }
@@ -234,7 +238,7 @@ package struct ComposeService {
     }
 
     /// Reads `env_file` if the service has no `environment`. Otherwise `readEnvironment` reads both.
-    mutating func readVariablesFiles(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvFiles(_ value: ComposeValue) throws(FileNote) {
         guard self.value["environment"] == nil else { return }
         try setEnvironment(try fileVariables(beside: [:]), value)
     }
@@ -249,9 +253,9 @@ package struct ComposeService {
         var missing: [FileNote] = []
         for item in ComposeMerge.unique(value["env_file"]?.items ?? [], "env_file") {
             let name = try (item["path"] ?? item).string("env_file")
-            let path = item.source.whole(name, home: readerContext.home)
+            let path = item.source.absolutePath(name, home: readerContext.home)
             guard let text = try readerContext.read(path) else {
-                if try item["required"]?.flag("required") == false { continue }
+                if try item["required"]?.boolean("required") == false { continue }
                 throw item.note(
                     "cannot read env_file \(path)", fix: "create it, or set required: false")
             }
@@ -269,12 +273,12 @@ package struct ComposeService {
             }
         }
         for note in missing {
-            tell(.otherwise("\(note.file ?? ""):\(note.line): \(note.error)"))
+            addFinding(.otherwise("\(note.file ?? ""):\(note.line): \(note.error)"))
         }
         return variables
     }
 
-    mutating func readDirectory(_ value: ComposeValue) throws(FileNote) {
+    mutating func readWorkingDirectory(_ value: ComposeValue) throws(FileNote) {
         configuration.image.directory = try value.string("working_dir")
     }
 
@@ -282,21 +286,21 @@ package struct ComposeService {
         let text = try value.string("user")
         // Ignore `:`, which `${UID}:${GID}` expands to if neither variable is set.
         guard !text.isEmpty, text != ":" else { return }
-        configuration.user = try value.checked { () throws(ConfigurationError) in
+        configuration.user = try value.withSourceLocation { () throws(ConfigurationError) in
             try WorkloadConfiguration.User(parsing: text)
         }
     }
 
     mutating func readHostName(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("hostname")
-        configuration.image.hostName = try value.checked { () throws(ConfigurationError) in
+        configuration.image.hostName = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.hostName(text)
         }
     }
 
     // MARK: Keys under `x-mesh`
 
-    mutating func readOwn(_ value: ComposeValue) throws(FileNote) {
+    mutating func readMeshExtension(_ value: ComposeValue) throws(FileNote) {
         if case .list = value.content {
             throw value.note("x-mesh must be a mapping, not a list", fix: "remove the dashes")
         }
@@ -313,7 +317,7 @@ package struct ComposeService {
             }
             try read(key, entry.value)
         }
-        completeSites()
+        assignDefaultSitePorts()
         if let state = value["state"] { try readState(state) }
     }
 
@@ -323,7 +327,7 @@ package struct ComposeService {
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)
         for text in key.mergingHostNames(try ComposeService.texts(value, of: key)) {
-            try value.checked { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
+            try value.withSourceLocation { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
         }
         key.copy(fresh, &configuration)
     }

@@ -28,9 +28,10 @@ extension ComposeKey {
         ComposeKey(
             "env_file", .asWritten, "",
             .keys([ComposeKey("path"), ComposeKey("format"), ComposeKey("required")]),
-            read: { (service, value) throws(FileNote) in try service.readVariablesFiles(value) }),
+            read: { (service, value) throws(FileNote) in try service.readEnvFiles(value) }),
         ComposeKey(
-            "working_dir", read: { (service, value) throws(FileNote) in try service.readDirectory(value) }),
+            "working_dir",
+            read: { (service, value) throws(FileNote) in try service.readWorkingDirectory(value) }),
         ComposeKey("user", read: { (service, value) throws(FileNote) in try service.readUser(value) }),
         ComposeKey(
             "hostname", read: { (service, value) throws(FileNote) in try service.readHostName(value) }),
@@ -43,7 +44,7 @@ extension ComposeKey {
         ComposeKey(
             "x-mesh", .asWritten,
             "keys of [a workload's own file](config.md), which override the values derived from the other keys",
-            read: { (service, value) throws(FileNote) in try service.readOwn(value) }),
+            read: { (service, value) throws(FileNote) in try service.readMeshExtension(value) }),
         ComposeKey(
             "provider",
             .refused("provider services aren't supported", fix: "start it manually, and pass its address")
@@ -70,9 +71,9 @@ extension ComposeKey {
             ComposeKey("privileged", noPrivileges), ComposeKey("entitlements", noPrivileges),
         ]
 
-    private static let ownCache = Fate.otherwise("ignored: the build uses buildah's cache on this host")
+    private static let ownCache = Handling.otherwise("ignored: the build uses buildah's cache on this host")
 
-    static let noPrivileges = Fate.refused(
+    static let noPrivileges = Handling.refused(
         "privileged mode isn't supported", fix: "remove it, and list the required capabilities in cap_add")
 
     private static let mount = [ComposeKey("source"), ComposeKey("target")]
@@ -122,7 +123,7 @@ extension ComposeKey {
             "includes anonymous volumes, and those that the other service's image declares",
             read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
         ComposeKey(
-            "tmpfs", read: { (service, value) throws(FileNote) in try service.readMemoryDirectories(value) }),
+            "tmpfs", read: { (service, value) throws(FileNote) in try service.readTmpfs(value) }),
         ComposeKey(
             "shm_size", read: { (service, value) throws(FileNote) in try service.readSharedMemory(value) }),
         ComposeKey(
@@ -186,7 +187,7 @@ extension ComposeKey {
             .named([
                 ComposeKey("condition"), ComposeKey("required"),
                 ComposeKey("restart", .withoutEffect(.updates)),
-            ]), read: { (service, value) throws(FileNote) in try service.readNeeds(value) }),
+            ]), read: { (service, value) throws(FileNote) in try service.readDependsOn(value) }),
         ComposeKey(
             "healthcheck", .asWritten, "an unhealthy service is shown by `mesh ps`, and keeps running",
             .keys(
@@ -201,7 +202,7 @@ extension ComposeKey {
             "stop_signal", read: { (service, value) throws(FileNote) in try service.readStopSignal(value) }),
         ComposeKey(
             "stop_grace_period",
-            read: { (service, value) throws(FileNote) in try service.readTimeout(value) }),
+            read: { (service, value) throws(FileNote) in try service.readStopGracePeriod(value) }),
         ComposeKey(
             "logging", .asWritten, "`mesh logs` shows a service's output",
             .keys([ComposeKey("driver"), ComposeKey("options")]),
@@ -220,7 +221,7 @@ extension ComposeKey {
         ComposeKey("post_start", hooks), ComposeKey("pre_stop", hooks),
     ]
 
-    private static let hooks = Fate.refused(
+    private static let hooks = Handling.refused(
         "lifecycle hooks aren't supported",
         fix: "move the hook into the command, or into a separate service with depends_on")
 
@@ -278,7 +279,7 @@ extension ComposeKey {
             ])),
     ]
 
-    static let noDevices = Fate.refused(
+    static let noDevices = Handling.refused(
         "a container gets only the host devices that are listed by path or CDI name",
         fix: "list them as devices: [/dev/dri], or remove this key")
 
@@ -310,11 +311,11 @@ extension ComposeKey {
             }),
         ComposeKey(
             "ulimits", .asWritten, "", .named([ComposeKey("soft"), ComposeKey("hard")]),
-            read: { (service, value) throws(FileNote) in try service.readLimits(value) }),
+            read: { (service, value) throws(FileNote) in try service.readUlimits(value) }),
         ComposeKey(
             "privileged", .asWritten, "`false` alone",
             read: { (service, value) throws(FileNote) in
-                try service.refuseTrue(value, ComposeKey.noPrivileges)
+                try service.rejectIfTrue(value, ComposeKey.noPrivileges)
             }),
         ComposeKey(
             "devices", .asWritten, "host paths, with your user's permissions, or CDI names",
@@ -335,22 +336,22 @@ extension ComposeKey {
             read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
         ComposeKey(
             "pid", .asWritten, "a service sees only its own processes",
-            read: { (service, value) throws(FileNote) in try service.readSharing(value, "processes") }),
+            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "processes") }),
         ComposeKey(
             "ipc", .asWritten, "`private` and `shareable`",
-            read: { (service, value) throws(FileNote) in try service.readSharing(value, "shared memory") }),
+            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "shared memory") }),
         ComposeKey(
             "uts", .asWritten, "",
-            read: { (service, value) throws(FileNote) in try service.readSharing(value, "hostname") }),
+            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "hostname") }),
         ComposeKey(
             "stdin_open", .asWritten, "the program's input stays open, and nothing writes to it",
             read: { (service, value) throws(FileNote) in
-                if try value.flag("stdin_open") { service.workload.openInput = .pipe }
+                if try value.boolean("stdin_open") { service.workload.openInput = .pipe }
             }),
         ComposeKey(
             "tty", .asWritten, "the program's input is a terminal; its output still goes to the log",
             read: { (service, value) throws(FileNote) in
-                if try value.flag("tty") { service.workload.openInput = .terminal }
+                if try value.boolean("tty") { service.workload.openInput = .terminal }
             }),
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]

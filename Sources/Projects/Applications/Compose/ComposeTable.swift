@@ -60,7 +60,7 @@ extension ComposeKey {
         ComposeKey("external", foreignSecret), ComposeKey("template_driver", foreignSecret),
     ]
 
-    private static let foreignSecret = Fate.refused(
+    private static let foreignSecret = Handling.refused(
         "mesh has no store for secrets and configs", fix: "use file: with a file next to the compose file")
 }
 
@@ -68,19 +68,19 @@ extension ComposeKey {
 
 extension ComposeKey {
     /// A row of docs/reference/compose-keys.md.
-    package struct Line: Sendable {
+    package struct DocumentationRow: Sendable {
         /// The key's path, such as `services.*.ports`.
         package let path: String
         package let key: ComposeKey
     }
 
     /// All keys of the table with their paths, each followed by its nested keys.
-    package static var lines: [Line] { lines(file, below: "") }
+    package static var documentationRows: [DocumentationRow] { lines(file, below: "") }
 
-    private static func lines(_ keys: [ComposeKey], below path: String) -> [Line] {
-        keys.flatMap { key -> [Line] in
+    private static func lines(_ keys: [ComposeKey], below path: String) -> [DocumentationRow] {
+        keys.flatMap { key -> [DocumentationRow] in
             let own = path.isEmpty ? key.name : "\(path).\(key.name)"
-            let line = Line(path: own, key: key)
+            let line = DocumentationRow(path: own, key: key)
             switch key.content {
             case .value: return [line]
             case .keys(let keys): return [line] + lines(keys, below: own)

@@ -16,8 +16,9 @@ package final class ComposeSource: Sendable {
     }
 
     /// Resolves `path` against the file's base directory, expanding `~` and removing `.` and `..` components.
-    func whole(_ path: String, home: String) -> String {
-        MountRoles.whole(path == "~" || path.hasPrefix("~/") ? home + path.dropFirst() : path, in: directory)
+    func absolutePath(_ path: String, home: String) -> String {
+        MountRoles.absolutePath(
+            path == "~" || path.hasPrefix("~/") ? home + path.dropFirst() : path, in: directory)
     }
 }
 
@@ -44,7 +45,7 @@ package final class ComposeValue: Sendable {
     }
 
     /// How the value merges with an earlier file's value.
-    package enum Joining: Sendable {
+    package enum MergeMode: Sendable {
         case usual
         /// `!reset`: removes the earlier value.
         case reset
@@ -53,14 +54,14 @@ package final class ComposeValue: Sendable {
     }
 
     package let content: Content
-    package let joining: Joining
+    package let joining: MergeMode
     package let source: ComposeSource
     /// The value's line number, starting at 1.
     package let line: Int
     /// An index from key to entry position, built only for mappings with more than eight entries.
     private let positions: [String: Int]?
 
-    package init(_ content: Content, joining: Joining = .usual, source: ComposeSource, line: Int) {
+    package init(_ content: Content, joining: MergeMode = .usual, source: ComposeSource, line: Int) {
         self.content = content
         self.joining = joining
         self.source = source
@@ -107,12 +108,12 @@ package final class ComposeValue: Sendable {
     }
 
     /// Returns a synthesized string value with this value's source location.
-    func implying(_ text: String) -> ComposeValue {
+    func synthesizing(_ text: String) -> ComposeValue {
         ComposeValue(.text(text, isPlain: false), source: source, line: line)
     }
 
     /// Returns a synthesized mapping with this value's source location.
-    func implying(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
+    func synthesizing(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
         ComposeValue(
             .mapping(pairs.map { Entry(key: $0, line: line, value: $1) }), source: source, line: line)
     }
@@ -155,7 +156,7 @@ package final class ComposeValue: Sendable {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
             throw note(
-                "expected a string in this list, but found \(spelling)",
+                "expected a string in this list, but found \(diagnosticDescription)",
                 fix: "write one string after each dash")
         }
         let isAlone = entries[0].value.isNull
@@ -169,12 +170,12 @@ package final class ComposeValue: Sendable {
     }
 
     /// Returns whether a `ports` or `volumes` item is a mistyped `8080: 80`, which YAML reads as a mapping, instead of `8080:80`.
-    func isSplit(unless known: Set<String>) -> Bool {
+    func isAccidentalMapping(unless known: Set<String>) -> Bool {
         entries.count == 1 && !known.contains(entries[0].key)
     }
 
     /// Describes the value for a message: its kind, and its content if that is short.
-    var spelling: String {
+    var diagnosticDescription: String {
         switch content {
         case .null: "nothing"
         case .text(let text, _): "\"\(text.prefix(80))\""
@@ -193,7 +194,8 @@ package final class ComposeValue: Sendable {
     func string(_ key: String) throws(FileNote) -> String {
         guard let text else {
             throw note(
-                "\(key) must be a single value, but is \(spelling)", fix: "write one value after the key")
+                "\(key) must be a single value, but is \(diagnosticDescription)",
+                fix: "write one value after the key")
         }
         return text
     }
@@ -210,7 +212,7 @@ package final class ComposeValue: Sendable {
         return texts
     }
 
-    func flag(_ key: String) throws(FileNote) -> Bool {
+    func boolean(_ key: String) throws(FileNote) -> Bool {
         switch try string(key).lowercased() {
         case "true", "yes", "on", "y", "1": return true
         case "false", "no", "off", "n", "0", "": return false
@@ -219,7 +221,7 @@ package final class ComposeValue: Sendable {
     }
 
     /// Runs `body`, which calls one of mesh's config parsers, and adds this value's source location to any error.
-    func checked<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
+    func withSourceLocation<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
         do throws(ConfigurationError) { return try body() } catch { throw note(error) }
     }
 

@@ -6,7 +6,7 @@ import Workloads
 
 package struct ComposeWorkload: Sendable {
     /// The policy for when the service's image is pulled.
-    package enum Pulling: String, Hashable, Sendable {
+    package enum PullPolicy: String, Hashable, Sendable {
         case whenMissing
         case always
         case never
@@ -92,7 +92,7 @@ package struct ComposeWorkload: Sendable {
     /// The image-declared volumes that the service shares or inherits. Known only once the images have been pulled.
     package var imageVolumes: [ImageVolume] = []
     @Boxed package var build: ComposeBuild?
-    package var pulling = Pulling.whenMissing
+    package var pulling = PullPolicy.whenMissing
     /// The images that are pulled again at each apply, if they came from a registry.
     package var followedImages: [String] = []
     /// Warnings about the settings and data that the service will run without.

@@ -41,7 +41,7 @@ package struct Dockerfile {
     /// Returns the image whose health check a stage inherits, or nil if the Dockerfile sets its own.
     ///
     /// - Parameter target: the stage's name, or empty for the last stage.
-    package func healthSource(of target: String) -> String? {
+    package func healthCheckBaseImage(of target: String) -> String? {
         let stage = target.isEmpty ? stages.last : stages.first { $0.name == target.lowercased() }
         return stage.flatMap { $0.setsHealth ? nil : $0.base }
     }

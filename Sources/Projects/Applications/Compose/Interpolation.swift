@@ -35,17 +35,17 @@ struct Interpolation {
             case UInt8(ascii: "{"):
                 // The first two checks avoid repeatedly scanning the rest of a malformed string.
                 if Interpolation.beginsVariable(rest), let lastBrace, lastBrace > rest.startIndex,
-                    let end = Interpolation.end(of: rest),
-                    let value = try braced(rest[(rest.startIndex + 1)..<end], depth)
+                    let end = Interpolation.closingBraceIndex(of: rest),
+                    let value = try expandBraced(rest[(rest.startIndex + 1)..<end], depth)
                 {
                     out += value
                     rest = rest[(end + 1)...]
                 } else {
-                    try keepDollar(&out, bytes)
+                    try appendLiteralDollar(&out, bytes)
                 }
             default:
-                let name = Interpolation.name(rest)
-                out += (name.isEmpty ? "$" : found(name)).utf8
+                let name = Interpolation.leadingName(rest)
+                out += (name.isEmpty ? "$" : lookUp(name)).utf8
                 rest = rest.dropFirst(name.count)
             }
             guard out.count <= Limits.composeTextBytesMaximum else {
@@ -58,7 +58,9 @@ struct Interpolation {
         return out + rest
     }
 
-    private func keepDollar(_ out: inout [UInt8], _ bytes: ArraySlice<UInt8>) throws(ConfigurationError) {
+    private func appendLiteralDollar(_ out: inout [UInt8], _ bytes: ArraySlice<UInt8>)
+        throws(ConfigurationError)
+    {
         guard isLenient else {
             throw ConfigurationError(
                 "\"\(String(decoding: bytes.prefix(80), as: UTF8.self))\" contains an invalid ${ expression",
@@ -69,7 +71,7 @@ struct Interpolation {
 
     /// Returns whether the opening brace at the start of `bytes` is followed by a name, and then by `}` or an operator.
     private static func beginsVariable(_ bytes: ArraySlice<UInt8>) -> Bool {
-        let name = name(bytes.dropFirst())
+        let name = leadingName(bytes.dropFirst())
         let rest = bytes.dropFirst(1 + name.count)
         return !name.isEmpty
             && ["}", "-", "+", "?", ":-", ":+", ":?"].contains { rest.starts(with: $0.utf8) }
@@ -77,7 +79,7 @@ struct Interpolation {
 
     /// Returns the index of the matching closing brace, as docker compose finds it: all braces are counted, except one directly
     /// after an opening brace. If they are unbalanced, returns the line's last closing brace.
-    private static func end(of bytes: ArraySlice<UInt8>) -> Int? {
+    private static func closingBraceIndex(of bytes: ArraySlice<UInt8>) -> Int? {
         var depth = 0
         var last: Int?
         var isPassedOver = false
@@ -100,11 +102,12 @@ struct Interpolation {
 
     /// Expands the text between the braces: `NAME`, optionally followed by `:-`, `-`, `:?`, `?`, `:+` or `+` and an operand.
     /// Returns nil for anything else.
-    private func braced(_ bytes: ArraySlice<UInt8>, _ depth: Int) throws(ConfigurationError) -> [UInt8]? {
-        let name = Interpolation.name(bytes)
+    private func expandBraced(_ bytes: ArraySlice<UInt8>, _ depth: Int) throws(ConfigurationError) -> [UInt8]?
+    {
+        let name = Interpolation.leadingName(bytes)
         var rest = bytes.dropFirst(name.count)
         guard !name.isEmpty else { return nil }
-        guard !rest.isEmpty else { return Array(found(name).utf8) }
+        guard !rest.isEmpty else { return Array(lookUp(name).utf8) }
         let countsEmpty = rest.first == UInt8(ascii: ":")
         if countsEmpty { rest = rest.dropFirst() }
         let text = String(decoding: name, as: UTF8.self)
@@ -124,14 +127,14 @@ struct Interpolation {
         }
     }
 
-    private func found(_ name: ArraySlice<UInt8>) -> String {
+    private func lookUp(_ name: ArraySlice<UInt8>) -> String {
         let name = String(decoding: name, as: UTF8.self)
         if let value = value(name) { return value }
         missed(name)
         return ""
     }
 
-    private static func name(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    private static func leadingName(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let isDigit = { (byte: UInt8) in (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
         guard let first = bytes.first, !isDigit(first) else { return [] }
         return bytes.prefix {

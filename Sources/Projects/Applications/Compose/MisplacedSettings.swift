@@ -11,26 +11,27 @@ struct MisplacedSettings {
     ]
 
     private(set) var findings: [ComposeFinding] = []
-    /// The source locations, from `place(of:)`, of the settings that services use. This includes the settings of a YAML anchor
+    /// The source locations, from `sourceLocation(of:)`, of the settings that services use. This includes the settings of a YAML anchor
     /// that a service refers to.
     private let used: Set<String>
 
     init(_ project: ComposeProject) {
         let services = project.root["services"]?.entries ?? []
         used = Set(
-            services.flatMap { $0.value[MisplacedSettings.name]?.entries ?? [] }.map(MisplacedSettings.place))
+            services.flatMap { $0.value[MisplacedSettings.name]?.entries ?? [] }.map(
+                MisplacedSettings.sourceLocation))
         for entry in project.root.entries where entry.key != "services" { visit(entry, below: []) }
         for entry in project.services where !project.steps.contains(entry.key) {
             visit(entry, below: ["services"])
         }
     }
 
-    private static func place(of entry: ComposeValue.Entry) -> String {
+    private static func sourceLocation(of entry: ComposeValue.Entry) -> String {
         "\(entry.value.source.path):\(entry.line):\(entry.key)"
     }
 
     private mutating func visit(_ entry: ComposeValue.Entry, below path: [String]) {
-        if MisplacedSettings.isMeant(entry) { return judge(entry, below: path) }
+        if MisplacedSettings.looksLikeMeshExtension(entry) { return checkPlacement(entry, below: path) }
         // Skip top-level `x-` extensions, which are templates that are checked where they are used.
         guard !(path.isEmpty && entry.key.hasPrefix("x-")), entry.key != "environment" else { return }
         let labels = entry.key == "labels" ? try? entry.value.pairs() : nil
@@ -39,7 +40,7 @@ struct MisplacedSettings {
         }
     }
 
-    private static func isMeant(_ entry: ComposeValue.Entry) -> Bool {
+    private static func looksLikeMeshExtension(_ entry: ComposeValue.Entry) -> Bool {
         let key = entry.key.lowercased()
         guard key.hasPrefix("x-") else { return false }
         if key.hasPrefix(name + ".") || key.hasPrefix(name + ":") { return true }
@@ -73,7 +74,7 @@ struct MisplacedSettings {
         return SpellingSuggestion.nearest(to: word == "copy" ? "copies" : word, among: keys)
     }
 
-    private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
+    private mutating func checkPlacement(_ entry: ComposeValue.Entry, below path: [String]) {
         let name = MisplacedSettings.name
         // Data protection defaults are valid in `x-mesh` at the top level, and on a volume for the services that mount it.
         let defaults: [String] =
@@ -86,12 +87,14 @@ struct MisplacedSettings {
         entries.removeAll { refuseIfMisspelt($0, among: defaults, below: path + [name]) }
         if entries.isEmpty, !entry.value.entries.isEmpty { return }
         let isRead = path.count == 2 && ["services", "secrets", "configs"].contains(path[0])
-        let fate: ComposeKey.Fate
+        let fate: ComposeKey.Handling
         if isRead, entry.key == name {
             guard path[0] == "services", entry.value.text != nil else { return }
             fate = .ignored(
                 "the value is a string, not a mapping", fix: "add a space after each colon, as in copies: 2")
-        } else if !entries.isEmpty, entries.allSatisfy({ used.contains(MisplacedSettings.place(of: $0)) }) {
+        } else if !entries.isEmpty,
+            entries.allSatisfy({ used.contains(MisplacedSettings.sourceLocation(of: $0)) })
+        {
             return
         } else if isRead {
             fate = .ignored("mesh reads only \(name)", fix: "write \(name):, with its keys below it")

@@ -4,7 +4,7 @@ extension ProjectIdentity {
     /// Creates the identity for a project name, assuming that no other project already uses its namespace.
     package init(writtenName: String, followsLinks: Bool = false) {
         self.init(
-            namespace: ProgramName.label(writtenName), name: ProjectIdentity.name(of: writtenName),
+            namespace: ProgramName.sanitized(writtenName), name: ProjectIdentity.name(of: writtenName),
             writtenName: writtenName, followsLinks: followsLinks)
     }
 
@@ -17,7 +17,7 @@ extension ProjectIdentity {
     }
 
     /// The non-ASCII letters of the written name, which docker compose drops.
-    package var foreignLetters: String { writtenName.lowercased().filter { $0.isLetter && !$0.isASCII } }
+    package var nonASCIILetters: String { writtenName.lowercased().filter { $0.isLetter && !$0.isASCII } }
 
     /// Returns the normalized name, or the written name if it has no Latin letter or digit. docker compose rejects such names,
     /// whereas mesh distinguishes them by their spelling.

@@ -28,7 +28,7 @@ struct RedisSettings {
             if name.hasSuffix("_ARGS") || name.hasSuffix("_FLAGS") {
                 arguments.append(value)
             } else {
-                add(name, restricts: RedisSettings.restricts(variable: name, value))
+                add(name, restricts: RedisSettings.restrictsAccess(variable: name, value))
             }
         }
         let tokens: [String] = arguments.flatMap(RedisSettings.tokens)
@@ -68,7 +68,7 @@ struct RedisSettings {
         text.split { $0.isWhitespace || "\"'=,;[]".contains($0) }.map(String.init)
     }
 
-    private static func restricts(variable name: String, _ value: String) -> Bool {
+    private static func restrictsAccess(variable name: String, _ value: String) -> Bool {
         let parts: [Substring] = name.split(separator: "_")
         guard !parts.contains("MASTER"), !parts.contains("EMPTY") else { return false }
         return name.hasSuffix("_TLS_ENABLED")
@@ -77,7 +77,7 @@ struct RedisSettings {
                 || ["PASSWORD", "PASS", "REQUIREPASS", "ACLFILE"].contains(where: parts.contains)
     }
 
-    private static func restricts(_ name: String, _ values: [String]) -> Bool {
+    private static func restrictsAccess(_ name: String, _ values: [String]) -> Bool {
         switch name {
         case "bind": !values.isEmpty && !values.contains(where: anyAddresses.contains)
         case "tls": true
@@ -92,14 +92,15 @@ struct RedisSettings {
                 continue
             }
             let values: [String] = Array(arguments[(index + 1)...].prefix { !$0.hasPrefix("--") }.prefix(8))
-            add(token, restricts: RedisSettings.restricts(name, values))
+            add(token, restricts: RedisSettings.restrictsAccess(name, values))
         }
     }
 
     private mutating func add(config: String, at path: String) {
         add(path, restricts: false)
         for line in config.split(whereSeparator: \.isNewline).map({ RedisSettings.tokens(String($0)) }) {
-            guard let name = line.first?.lowercased(), RedisSettings.restricts(name, Array(line.dropFirst()))
+            guard let name = line.first?.lowercased(),
+                RedisSettings.restrictsAccess(name, Array(line.dropFirst()))
             else {
                 continue
             }

@@ -17,7 +17,7 @@ struct TraefikLabels {
 
         /// Whether the hosts, path and target are each a single Caddyfile token, without whitespace, braces or other special
         /// characters.
-        fileprivate var isPlain: Bool {
+        fileprivate var isSafeForCaddyfile: Bool {
             (hosts + [path ?? "", target]).allSatisfy { text in
                 text.unicodeScalars.allSatisfy {
                     $0.value > 0x20 && !(0x7F...0xA0).contains($0.value)
@@ -32,8 +32,8 @@ struct TraefikLabels {
     private var isPartial = false
 
     mutating func add(_ more: [Route]) {
-        routes += more.filter(\.isPlain)
-        if !more.allSatisfy(\.isPlain) { isPartial = true }
+        routes += more.filter(\.isSafeForCaddyfile)
+        if !more.allSatisfy(\.isSafeForCaddyfile) { isPartial = true }
     }
 
     /// The Caddyfile, with one block per host name. Longer paths come first, as in Traefik.
@@ -71,7 +71,7 @@ struct TraefikLabels {
     ]
 
     /// Returns the lowercased names of the middlewares that the services' labels define and that don't restrict access.
-    static func openMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
+    static func unrestrictedMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
         let keys = services.flatMap { (try? $0.value["labels"]?.pairs()) ?? [] }.map { $0.key.lowercased() }
         let definitions = keys.map { $0.split(separator: ".") }.filter {
             $0.count > 4 && $0.starts(with: ["traefik", "http", "middlewares"])
@@ -154,13 +154,13 @@ extension ComposeService {
         routes = TraefikLabels.read(
             labels, service: configuration.workload.name, ports: exposedPorts, open: openMiddlewares)
         if let name = routes.flatMap(\.guards).first {
-            return tell(
+            return addFinding(
                 .otherwise(
                     "only a Traefik in this project reads these labels; the middleware \(name.prefix(80)) "
                         + "may require a login, so"
                         + " the replacement that mesh plan suggests denies access until you add a password"))
         }
-        tell(
+        addFinding(
             .otherwise(
                 routes.isEmpty
                     ? "only a Traefik in this project reads these labels; use Caddy to route to "

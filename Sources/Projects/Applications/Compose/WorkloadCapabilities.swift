@@ -7,7 +7,7 @@ extension WorkloadConfiguration {
     mutating func readCapabilities(_ value: ComposeValue, isTaken: Bool) throws(FileNote) {
         for item in value.items {
             let text = try item.string("capabilities")
-            let name = try item.checked { () throws(ConfigurationError) in
+            let name = try item.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.capability((isTaken ? "-" : "") + text)
             }
             if !image.capabilities.contains(name) { image.capabilities.append(name) }

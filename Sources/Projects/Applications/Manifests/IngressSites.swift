@@ -16,10 +16,10 @@ struct IngressSites {
 
     private(set) var sites: [WorkloadName: [Site]] = [:]
     private(set) var findings: [ComposeFinding] = []
-    private let routes: [ManifestNames.Route]
+    private let routes: [ManifestServices.Route]
     private let objects: ManifestObjects
 
-    init(_ routes: [ManifestNames.Route], _ objects: ManifestObjects) {
+    init(_ routes: [ManifestServices.Route], _ objects: ManifestObjects) {
         self.routes = routes
         self.objects = objects
         for ingress in objects.all(.ingress) {
@@ -40,7 +40,7 @@ struct IngressSites {
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) {
         do throws(FileNote) {
-            let (workload, port) = try target(backend, in: ingress.namespace)
+            let (workload, port) = try resolveBackend(backend, in: ingress.namespace)
             var fields = [("name", host ?? "*"), ("port", "\(port)"), ("path", path?["path"]?.text ?? "")]
             if path?["pathType"]?.text == "Exact" { fields.append(("exact", "true")) }
             fields += try annotations(of: ingress)
@@ -49,16 +49,19 @@ struct IngressSites {
                 let wildcard = "*" + (host ?? "").drop { $0 != "." }
                 return host.map { hosts.isEmpty || hosts.contains($0) || hosts.contains(wildcard) } ?? false
             }
-            let contents = try secret(tls?["secretName"]?.text, in: ingress.namespace)
+            let contents = try tlsSecretContents(tls?["secretName"]?.text, in: ingress.namespace)
             if tls == nil || !contents.isEmpty { fields.removeAll { $0.0 == "authority" } }
             if tls == nil { fields.append(("authority", "none")) }
             fields += contents.keys.sorted().map { ($0, "Secret/\(tls?["secretName"]?.text ?? "")") }
-            var site = try backend.checked { () throws(ConfigurationError) in try Site(fields: fields) }
+            var site = try backend.withSourceLocation { () throws(ConfigurationError) in
+                try Site(fields: fields)
+            }
             site.contents = contents
             sites[workload, default: []].append(site)
         } catch {
             let isClosed =
-                IngressSites.isGuarded(ingress) && close(backend, host: host, path: path, of: ingress)
+                IngressSites.restrictsAccess(ingress)
+                && addDenyingSite(backend, host: host, path: path, of: ingress)
             findings.append(
                 ComposeFinding(
                     file: ingress.value.source.path, line: backend.line, key: ingress.title + ".rules",
@@ -68,9 +71,9 @@ struct IngressSites {
     }
 
     /// Returns whether the Ingress has annotations that may restrict access.
-    static func isGuarded(_ ingress: ManifestObject) -> Bool {
+    static func restrictsAccess(_ ingress: ManifestObject) -> Bool {
         (ingress.value["metadata"]?["annotations"]?.entries ?? []).contains { entry in
-            guard entry.key.hasPrefix(prefix) else { return isGuard(entry.key) }
+            guard entry.key.hasPrefix(prefix) else { return isAccessAnnotation(entry.key) }
             // Treat any key that isn't known to be harmless as a restriction, because it may be a misspelled access control key.
             return ![
                 "path", "exact", "strip", "keep-alive", "http", "https", "authority", "email", "dns",
@@ -80,7 +83,7 @@ struct IngressSites {
         }
     }
 
-    private static func isGuard(_ annotation: String) -> Bool {
+    private static func isAccessAnnotation(_ annotation: String) -> Bool {
         let name = annotation.split(separator: "/").last ?? ""
         // Also match misspelled mesh annotations, which may have been meant to restrict access.
         return guards.contains { name.firstRange(of: $0) != nil }
@@ -88,18 +91,18 @@ struct IngressSites {
     }
 
     /// Adds a site that denies all requests for the rule. Returns false if the rule has no valid name, or no workload can own the site.
-    private mutating func close(
+    private mutating func addDenyingSite(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) -> Bool {
         let whole = path?["path"]?.text ?? ""
-        let stem = IngressSites.stem(of: whole)
+        let stem = IngressSites.literalPrefix(of: whole)
         let isExact = stem == whole && path?["pathType"]?.text == "Exact"
         let fields = [("name", host ?? "*"), ("path", stem), ("exact", "\(isExact)"), ("authority", "none")]
         let named = routes.first {
             $0.service.name == backend["service"]?["name"]?.text && !$0.callees.isEmpty
         }
         let owner =
-            (try? target(backend, in: ingress.namespace))?.0
+            (try? resolveBackend(backend, in: ingress.namespace))?.0
             ?? (named?.callees.first ?? routes.lazy.compactMap(\.callees.first).first)?.member.name
         guard let owner, let site = try? Site(fields: fields) else { return false }
         sites[owner, default: []].append(site.denyingAllClients)
@@ -107,7 +110,7 @@ struct IngressSites {
     }
 
     /// Returns the leading path segments that contain no regular expression: `/admin` for both `/admin(/|$)(.*)` and `/admin/v[12]`.
-    private static func stem(of path: String) -> String {
+    private static func literalPrefix(of path: String) -> String {
         let plain = path.firstRange(of: "(/|$)").map { path[..<$0.lowerBound] } ?? path[...]
         let parts = plain.drop { $0 == "^" }.split(separator: "/").prefix { part in
             (try? Site(fields: [("name", "a"), ("path", "/" + part)])) != nil && !part.contains("+")
@@ -115,7 +118,7 @@ struct IngressSites {
         return parts.map { "/" + $0 }.joined()
     }
 
-    private func target(_ backend: ComposeValue, in namespace: String) throws(FileNote) -> (
+    private func resolveBackend(_ backend: ComposeValue, in namespace: String) throws(FileNote) -> (
         WorkloadName, UInt16
     ) {
         let name = backend["service"]?["name"]?.text ?? ""
@@ -134,7 +137,7 @@ struct IngressSites {
         guard let number = port?["port"]?.text.flatMap({ UInt16($0) }) else {
             throw backend.note("the Service \(name) doesn't have this port", fix: "use one of its ports")
         }
-        return (member.name, member.own(ServicePort(number, .tcp)).port)
+        return (member.name, member.targetPort(ServicePort(number, .tcp)).port)
     }
 
     private func annotations(of ingress: ManifestObject) throws(FileNote) -> [(String, String)] {
@@ -148,7 +151,7 @@ struct IngressSites {
                 fields += (["from", "allow"].contains(key) ? words : [text]).map { (key, $0) }
             } else if IngressSites.networks.contains(name) {
                 fields += words.map { ("from", $0) }
-            } else if IngressSites.isGuard(entry.key) {
+            } else if IngressSites.isAccessAnnotation(entry.key) {
                 throw entry.value.note(
                     "\(entry.key) may restrict access, and mesh doesn't implement it",
                     fix:
@@ -161,7 +164,8 @@ struct IngressSites {
 
     /// Returns the certificate and key in a TLS Secret. Empty if the files don't define the Secret, as when cert-manager would
     /// create it.
-    private func secret(_ name: String?, in namespace: String) throws(FileNote) -> [String: String] {
+    private func tlsSecretContents(_ name: String?, in namespace: String) throws(FileNote) -> [String: String]
+    {
         guard let object = name.flatMap({ objects.find(.secret, $0, in: namespace) }) else { return [:] }
         var contents: [String: String] = [:]
         for (key, bytes) in try ManifestData.read(object) where !bytes.isEmpty {

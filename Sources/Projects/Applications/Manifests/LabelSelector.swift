@@ -1,7 +1,7 @@
 // Selects objects by their labels.
 
 struct LabelSelector: Hashable {
-    enum Way: String {
+    enum Operator: String {
         case isOneOf = "In"
         case isNoneOf = "NotIn"
         case exists = "Exists"
@@ -10,7 +10,7 @@ struct LabelSelector: Hashable {
 
     struct Requirement: Hashable {
         var label: String
-        var way: Way
+        var way: Operator
         var values: [String]
     }
 
@@ -23,7 +23,7 @@ struct LabelSelector: Hashable {
         for item in value["matchExpressions"]?.items ?? [] {
             let label = try item["key"]?.string("key") ?? ""
             let word = try item["operator"]?.string("operator") ?? ""
-            guard let way = Way(rawValue: word) else {
+            guard let way = Operator(rawValue: word) else {
                 throw item.note(
                     "unknown operator \"\(word)\"", fix: "use In, NotIn, Exists or DoesNotExist")
             }
@@ -44,7 +44,7 @@ struct LabelSelector: Hashable {
         }
     }
 
-    var isEverything: Bool { requirements.isEmpty }
+    var matchesAll: Bool { requirements.isEmpty }
 
     func matches(_ labels: [String: String]) -> Bool {
         requirements.allSatisfy { requirement in
@@ -59,7 +59,7 @@ struct LabelSelector: Hashable {
     }
 
     /// A description of the selector for use in messages.
-    var wording: String {
+    var displayText: String {
         requirements.map { requirement in
             switch requirement.way {
             case .isOneOf where requirement.values.count == 1: "\(requirement.label)=\(requirement.values[0])"

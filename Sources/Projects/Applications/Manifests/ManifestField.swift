@@ -13,7 +13,7 @@ package struct ManifestField: Sendable {
         /// Like `fields`, but the nested fields are processed by this field's own `read` function.
         case own([ManifestField])
 
-        var below: [ManifestField] {
+        var nestedFields: [ManifestField] {
             switch self {
             case .value: []
             case .fields(let fields), .own(let fields): fields
@@ -25,7 +25,7 @@ package struct ManifestField: Sendable {
 
     package let name: String
     /// How mesh handles the field by default. A specific value may be handled differently.
-    package let fate: ComposeKey.Fate
+    package let fate: ComposeKey.Handling
     /// How the field is implemented, if that needs explaining.
     package let explanation: String
     package let content: Content
@@ -33,7 +33,7 @@ package struct ManifestField: Sendable {
     let read: Reader?
 
     init(
-        _ name: String, _ fate: ComposeKey.Fate = .asWritten, _ explanation: String = "",
+        _ name: String, _ fate: ComposeKey.Handling = .asWritten, _ explanation: String = "",
         _ content: Content = .value, read: Reader? = nil
     ) {
         self.name = name
@@ -44,7 +44,7 @@ package struct ManifestField: Sendable {
     }
 
     /// Returns a field for each of `names`, all handled in the same way.
-    static func all(_ names: String..., fate: ComposeKey.Fate = .asWritten) -> [ManifestField] {
+    static func all(_ names: String..., fate: ComposeKey.Handling = .asWritten) -> [ManifestField] {
         names.map { ManifestField($0, fate) }
     }
 }
@@ -55,14 +55,14 @@ extension ManifestField {
     /// Returns the error for a field that isn't in the table, with a suggested fix.
     ///
     /// - Parameter whole: all fields of the object, searched to suggest where the field belongs.
-    static func unknown(
+    static func unknownFieldRejection(
         _ entry: ComposeValue.Entry, among fields: [ManifestField], of whole: [ManifestField]
-    ) -> ComposeKey.Fate {
+    ) -> ComposeKey.Handling {
         let what = "unknown field \(entry.key)"
         if let near = SpellingSuggestion.nearest(to: entry.key, among: fields.map(\.name)) {
             return .refused(what, fix: "did you mean \(near)?")
         }
-        if let location = place(of: entry.key, in: whole) {
+        if let location = parentPath(of: entry.key, in: whole) {
             return .refused(what, fix: "it belongs in \(location): check its indentation")
         }
         return .refused(what, fix: "remove it, or correct apiVersion if another version has it")
@@ -70,12 +70,12 @@ extension ManifestField {
 
     /// Returns the shortest path under which a nested field `name` is valid, such as `spec.template.spec` for `containers`, or
     /// nil if there is none.
-    private static func place(of name: String, in fields: [ManifestField]) -> String? {
+    private static func parentPath(of name: String, in fields: [ManifestField]) -> String? {
         var locations: [String] = []
         func search(_ fields: [ManifestField], _ path: String) {
             for field in fields {
                 if field.name == name, !path.isEmpty { locations.append(path) }
-                search(field.content.below, path.isEmpty ? field.name : "\(path).\(field.name)")
+                search(field.content.nestedFields, path.isEmpty ? field.name : "\(path).\(field.name)")
             }
         }
         search(fields, "")
@@ -88,16 +88,19 @@ extension ManifestField {
 
 extension ManifestField {
     /// A row of docs/reference/kubernetes-keys.md.
-    package struct Line: Sendable {
+    package struct DocumentationRow: Sendable {
         /// The field's path, such as `containers.ports.hostPort`.
         package let path: String
         package let field: ManifestField
     }
 
-    package static func lines(_ fields: [ManifestField], below path: String = "") -> [Line] {
-        fields.flatMap { field -> [Line] in
+    package static func documentationRows(_ fields: [ManifestField], below path: String = "")
+        -> [DocumentationRow]
+    {
+        fields.flatMap { field -> [DocumentationRow] in
             let own = path.isEmpty ? field.name : "\(path).\(field.name)"
-            return [Line(path: own, field: field)] + lines(field.content.below, below: own)
+            return [DocumentationRow(path: own, field: field)]
+                + documentationRows(field.content.nestedFields, below: own)
         }
     }
 }

@@ -31,14 +31,14 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         }
     }
 
-    enum Reading: Equatable {
+    enum VersionSupport: Equatable {
         case current
         /// An earlier API version with the same fields.
         case earlier(current: String)
         case unknown(current: String)
     }
 
-    func reading(of version: String) -> Reading {
+    func support(of version: String) -> VersionSupport {
         let versions = self.versions
         if version == versions[0] { return .current }
         return versions.contains(version) ? .earlier(current: versions[0]) : .unknown(current: versions[0])
@@ -79,7 +79,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
     package static let watching: [String] = ["ServiceMonitor", "PodMonitor", "PrometheusRule", "Probe"]
 
     /// Returns how mesh handles an object whose kind isn't a `ManifestKind`.
-    static func fate(of kind: String, _ version: String) -> ComposeKey.Fate {
+    static func handling(of kind: String, _ version: String) -> ComposeKey.Handling {
         let isOwn = !version.contains(".") || version.contains(".k8s.io/")
         if isOwn, idle.contains(kind) { return .withoutEffect(.notes) }
         if watching.contains(kind) {

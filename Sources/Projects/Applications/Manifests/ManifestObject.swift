@@ -28,10 +28,10 @@ package struct ManifestObject: Sendable {
     }
 
     /// The labels of the object's Pods, which selectors match against.
-    var podLabels: [String: String] { ManifestObject.texts(pod?["metadata"]?["labels"]) }
+    var podLabels: [String: String] { ManifestObject.stringDictionary(pod?["metadata"]?["labels"]) }
 
     /// Converts a mapping of scalars to a dictionary of strings.
-    static func texts(_ value: ComposeValue?) -> [String: String] {
+    static func stringDictionary(_ value: ComposeValue?) -> [String: String] {
         Dictionary(
             (value?.entries ?? []).map { ($0.key, $0.value.text ?? "") },
             uniquingKeysWith: { _, last in last })
@@ -53,24 +53,24 @@ package struct ManifestObjects: Sendable {
     }
 
     /// Returns whether a YAML document is a Kubernetes manifest.
-    package static func isOne(_ value: ComposeValue) -> Bool {
+    package static func isManifest(_ value: ComposeValue) -> Bool {
         value["mesh"] == nil && value["apiVersion"] != nil && value["kind"] != nil
     }
 
     private mutating func add(_ value: ComposeValue, depth: Int) {
         guard case .mapping(let entries) = value.content else {
-            return refuse(
-                value, "document", "a document must be a mapping, but is \(value.spelling)",
+            return reject(
+                value, "document", "a document must be a mapping, but is \(value.diagnosticDescription)",
                 "start it with apiVersion: and kind:"
             )
         }
         guard let word = value["kind"]?.text else {
-            return refuse(
+            return reject(
                 value, "document", "the document has no kind", "add its kind, such as kind: Deployment")
         }
         if word == "List" || word.hasSuffix("List") && value["items"] != nil {
             guard depth < Limits.manifestListsMaximum else {
-                return refuse(
+                return reject(
                     value, word, "lists are nested too deeply", "write the objects as separate documents")
             }
             for item in value["items"]?.items ?? [] { add(item, depth: depth + 1) }
@@ -79,42 +79,43 @@ package struct ManifestObjects: Sendable {
         let version = value["apiVersion"]?.text ?? ""
         let line = entries.first { $0.key == "kind" }?.line ?? value.line
         guard let kind = ManifestKind(rawValue: word) else {
-            return tell(
+            return addFinding(
                 value, line, "\(word)/\(value["metadata"]?["name"]?.text ?? "")",
-                ManifestKind.fate(of: word, version))
+                ManifestKind.handling(of: word, version))
         }
         let name = value["metadata"]?["name"]?.text ?? ""
         guard !name.isEmpty else {
             let isGenerated = value["metadata"]?["generateName"] != nil
-            return refuse(
+            return reject(
                 value, word,
                 isGenerated ? "generateName isn't supported" : "the object has no name",
                 "add metadata: {name: …}")
         }
         let object = ManifestObject(
             kind: kind, name: name, namespace: value["metadata"]?["namespace"]?.text ?? namespace,
-            labels: ManifestObject.texts(value["metadata"]?["labels"]), value: value)
+            labels: ManifestObject.stringDictionary(value["metadata"]?["labels"]), value: value)
         if let twin = all.first(where: {
             $0.kind == kind && $0.name == name && $0.namespace == object.namespace
         }) {
-            return tell(
+            return addFinding(
                 value, line, object.title,
                 .refused(
                     "\(object.title) is also in \(twin.value.source.path), line \(twin.line)",
                     fix: "remove or rename one of them"))
         }
-        switch kind.reading(of: version) {
+        switch kind.support(of: version) {
         case .current: break
         case .earlier(let current):
-            tell(value, line, "\(object.title).apiVersion", .otherwise("\(version) is read as \(current)"))
+            addFinding(
+                value, line, "\(object.title).apiVersion", .otherwise("\(version) is read as \(current)"))
         case .unknown(let current):
-            return tell(
+            return addFinding(
                 value, line, "\(object.title).apiVersion",
                 .refused(
                     version.isEmpty ? "\(word) has no apiVersion" : "\(word) has no version \(version)",
                     fix: "write apiVersion: \(current)"))
         }
-        refuseLists(value, object)
+        rejectMisplacedLists(value, object)
         all.append(object)
     }
 
@@ -126,27 +127,29 @@ package struct ManifestObjects: Sendable {
         "limits", "requests",
     ]
 
-    private mutating func refuseLists(_ value: ComposeValue, _ object: ManifestObject) {
+    private mutating func rejectMisplacedLists(_ value: ComposeValue, _ object: ManifestObject) {
         for entry in value.entries {
             if case .list(let items) = entry.value.content {
                 if ManifestObjects.mappings.contains(entry.key) {
-                    tell(
+                    addFinding(
                         value, entry.line, "\(object.title).\(entry.key)",
                         .refused(
                             "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
                 }
-                for item in items { refuseLists(item, object) }
+                for item in items { rejectMisplacedLists(item, object) }
             } else if !["data", "stringData", "binaryData"].contains(entry.key) {
-                refuseLists(entry.value, object)
+                rejectMisplacedLists(entry.value, object)
             }
         }
     }
 
-    private mutating func refuse(_ value: ComposeValue, _ key: String, _ what: String, _ fix: String) {
-        tell(value, value.line, key, .refused(what, fix: fix))
+    private mutating func reject(_ value: ComposeValue, _ key: String, _ what: String, _ fix: String) {
+        addFinding(value, value.line, key, .refused(what, fix: fix))
     }
 
-    private mutating func tell(_ value: ComposeValue, _ line: Int, _ key: String, _ fate: ComposeKey.Fate) {
+    private mutating func addFinding(
+        _ value: ComposeValue, _ line: Int, _ key: String, _ fate: ComposeKey.Handling
+    ) {
         findings.append(ComposeFinding(file: value.source.path, line: line, key: key, fate: fate))
     }
 

@@ -20,7 +20,7 @@ package struct ManifestPlan {
     package typealias FreePort = (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []
-    private var callees: [ManifestNames.Callee] = []
+    private var callees: [ManifestServices.Callee] = []
 
     /// - Parameters:
     ///   - documents: the YAML documents of all files, in order.
@@ -31,14 +31,14 @@ package struct ManifestPlan {
     ) {
         objects = ManifestObjects(documents, namespace: namespace)
         findings = objects.findings
-        for object in objects.all where !object.kind.isWorkload { look(at: object) }
+        for object in objects.all where !object.kind.isWorkload { validateObject(at: object) }
         for object in objects.all where object.kind.isWorkload { add(object) }
-        let instances = ManifestInstances(&workloads, callees, objects)
+        let instances = ManifestScalingRules(&workloads, callees, objects)
         // A finding about a value replaces the default finding for its field.
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
-        join(freePort, relay: relay)
+        connectWorkloads(freePort, relay: relay)
         addRoutes()
         findings = findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
@@ -47,15 +47,15 @@ package struct ManifestPlan {
 
     // MARK: Objects other than workloads
 
-    private mutating func look(at object: ManifestObject) {
-        tell(object, object.kind.fate)
+    private mutating func validateObject(at object: ManifestObject) {
+        addFinding(object, object.kind.fate)
         if case .refused = object.kind.fate { return }
         inspect(object.value, by: object.kind.fields, at: object.title, of: object)
         guard object.kind == .configMap || object.kind == .secret else { return }
-        attempt(object) { () throws(FileNote) in _ = try ManifestData.read(object) }
+        recordingErrors(object) { () throws(FileNote) in _ = try ManifestData.read(object) }
     }
 
-    private mutating func tell(_ object: ManifestObject, _ fate: ComposeKey.Fate) {
+    private mutating func addFinding(_ object: ManifestObject, _ fate: ComposeKey.Handling) {
         findings.append(
             ComposeFinding(file: object.value.source.path, line: object.line, key: object.title, fate: fate))
     }
@@ -67,7 +67,9 @@ package struct ManifestPlan {
             let field = fields.first { $0.name == entry.key }
             let isFrame = ["apiVersion", "kind", "spec"].contains(entry.key)
             let key = isFrame ? path : "\(path).\(entry.key)"
-            let fate = field?.fate ?? ManifestField.unknown(entry, among: fields, of: object.kind.fields)
+            let fate =
+                field?.fate
+                ?? ManifestField.unknownFieldRejection(entry, among: fields, of: object.kind.fields)
             if !isFrame || field == nil {
                 findings.append(
                     ComposeFinding(file: value.source.path, line: entry.line, key: key, fate: fate))
@@ -77,7 +79,7 @@ package struct ManifestPlan {
         }
     }
 
-    private mutating func attempt(_ object: ManifestObject, _ body: () throws(FileNote) -> Void) {
+    private mutating func recordingErrors(_ object: ManifestObject, _ body: () throws(FileNote) -> Void) {
         do throws(FileNote) { try body() } catch {
             findings.append(
                 ComposeFinding(
@@ -111,11 +113,11 @@ package struct ManifestPlan {
     private mutating func add(_ object: ManifestObject) {
         let found: Range<Int>?
         do throws(FileNote) { found = try ManifestPlan.ordinals(object) } catch {
-            return tell(object, .refused(error.error.what, fix: error.error.fix))
+            return addFinding(object, .refused(error.error.what, fix: error.error.fix))
         }
         guard let ordinals = found else { return add(object, ordinal: nil, isFirst: true) }
         if ordinals.isEmpty {
-            tell(object, .otherwise("no workload is created, because the number of instances is 0"))
+            addFinding(object, .otherwise("no workload is created, because the number of instances is 0"))
         }
         for ordinal in ordinals { add(object, ordinal: ordinal, isFirst: ordinal == ordinals.lowerBound) }
     }
@@ -123,7 +125,7 @@ package struct ManifestPlan {
     private mutating func add(_ object: ManifestObject, ordinal: Int?, isFirst: Bool) {
         let name: WorkloadName
         do throws(FileNote) { name = try self.name(of: object, ordinal) } catch {
-            return tell(object, .refused(error.error.what, fix: error.error.fix))
+            return addFinding(object, .refused(error.error.what, fix: error.error.fix))
         }
         var reader = PodReader(object, named: name, ordinal: ordinal, in: objects)
         if let ordinal, object.kind != .statefulSet {
@@ -132,7 +134,7 @@ package struct ManifestPlan {
         reader.read()
         let isRefused = reader.findings.contains(where: \.isRefusal)
         if isFirst {
-            if !isRefused { tell(object, .asWritten) }
+            if !isRefused { addFinding(object, .asWritten) }
             findings += reader.findings
         }
         guard !isRefused else { return }
@@ -148,7 +150,7 @@ package struct ManifestPlan {
         }
         let member = PolicyMember(name: name, labels: object.podLabels, ports: reader.ports)
         callees.append(
-            ManifestNames.Callee(
+            ManifestServices.Callee(
                 object: object, member: member,
                 hostName: ordinal != nil ? name.name : object.pod?["spec"]?["hostname"]?.text,
                 subdomain: object.spec?["serviceName"]?.text ?? object.pod?["spec"]?["subdomain"]?.text))
@@ -162,9 +164,9 @@ package struct ManifestPlan {
     /// Returns the workload name for an object: its name with its ordinal, plus its kind if another object has the same name.
     private mutating func name(of object: ManifestObject, _ ordinal: Int?) throws(FileNote) -> WorkloadName {
         let suffix = ordinal.map { "-\($0)" } ?? ""
-        let label = ProgramName.label(object.name)
+        let label = ProgramName.sanitized(object.name)
         func made(_ label: String) throws(FileNote) -> WorkloadName {
-            try object.value.checked { () throws(ConfigurationError) in
+            try object.value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.workload(namespace: object.namespace, name: label + suffix)
             }
         }
@@ -177,15 +179,15 @@ package struct ManifestPlan {
             }
         }
         if name.name != object.name + suffix {
-            tell(object, .otherwise("its workload is called \(name.name)"))
+            addFinding(object, .otherwise("its workload is called \(name.name)"))
         }
         return name
     }
 
     // MARK: Connectivity between workloads
 
-    private mutating func join(_ freePort: FreePort, relay: [String]) {
-        var services = ManifestNames(callees, objects)
+    private mutating func connectWorkloads(_ freePort: FreePort, relay: [String]) {
+        var services = ManifestServices(callees, objects)
         defer { findings += services.findings }
         let policies: NetworkPolicies
         do throws(FileNote) { policies = try NetworkPolicies(objects) } catch {
@@ -211,7 +213,7 @@ package struct ManifestPlan {
             workloads[index].ownCalls = calls.filter { $0.target == name }
             workloads[index].listNames = services.headlessNames(of: name)
             workloads[index].configuration.egress = egress
-            workloads[index].configuration.names += services.known(in: name.namespace)
+            workloads[index].configuration.names += services.dnsNames(in: name.namespace)
             let (accepts, serves) = policies.accepts(member, among: members)
             let isAny = serves.contains(.any)
             workloads[index].configuration.accepts = accepts
@@ -221,8 +223,10 @@ package struct ManifestPlan {
             }
             workloads[index].configuration.publish += published[name] ?? []
             workloads[index].configuration.placement.sites = ingress.sites[name] ?? []
-            if services.findsUnready(name) { workloads[index].configuration.findUnready() }
-            for relay in services.relays { relay.connect(&workloads[index].configuration) }
+            if services.publishesNotReadyAddresses(name) {
+                workloads[index].configuration.removeReadinessChecks()
+            }
+            for relay in services.relays { relay.grantAccess(&workloads[index].configuration) }
         }
         for workload in workloads {
             for contradiction in workload.configuration.contradictions() {
@@ -255,7 +259,7 @@ package struct ManifestPlan {
                         return TraefikLabels.Route(
                             hosts: [rule["host"]?.text ?? ":80"], path: prefix == "/" ? nil : prefix,
                             target: "\(name):\(port)",
-                            guards: IngressSites.isGuarded(object) ? [object.title] : [])
+                            guards: IngressSites.restrictsAccess(object) ? [object.title] : [])
                     })
             }
         }

@@ -3,7 +3,7 @@
 import Workloads
 
 extension ManifestField {
-    private static let shared = ComposeKey.Fate.refused(
+    private static let shared = ComposeKey.Handling.refused(
         "a Pod can't share the host's network or processes",
         fix:
             "remove it, and use hostPort or a Service; the Pod can already reach the local network"
@@ -28,26 +28,27 @@ extension ManifestField {
                     ])),
             ManifestField("restartPolicy") { (pod, value) throws(FileNote) in try pod.readRestart(value) },
             ManifestField("terminationGracePeriodSeconds") { (pod, value) throws(FileNote) in
-                try pod.readTimeout(value)
+                try pod.readTerminationGrace(value)
             },
             ManifestField("enableServiceLinks"),
             ManifestField(
                 "nodeSelector", .asWritten, "host labels; `kubernetes.io/hostname` is the host's name"
             ) {
-                (pod, value) throws(FileNote) in try pod.readSelector(value)
+                (pod, value) throws(FileNote) in try pod.readNodeSelector(value)
             },
-            ManifestField("nodeName") { (pod, value) throws(FileNote) in try pod.readHostName(value) },
+            ManifestField("nodeName") { (pod, value) throws(FileNote) in try pod.readNodeName(value) },
             ManifestField("affinity", .asWritten, "", .fields(affinity)),
             ManifestField("hostname") { (pod, value) throws(FileNote) in
                 let text = try value.string("hostname")
-                pod.configuration.image.hostName = try value.checked { () throws(ConfigurationError) in
+                pod.configuration.image.hostName = try value.withSourceLocation {
+                    () throws(ConfigurationError) in
                     try ConfigurationGrammar.hostName(text)
                 }
             },
             ManifestField(
                 "subdomain", .asWritten, "with `hostname`, `HOSTNAME.SUBDOMAIN` also resolves to the Pod"),
             ManifestField("hostAliases", .asWritten, "", .fields(all("ip", "hostnames"))) {
-                (pod, value) throws(FileNote) in try pod.readAliases(value)
+                (pod, value) throws(FileNote) in try pod.readHostAliases(value)
             },
             ManifestField("volumes", .asWritten, "", .fields(volumes)) { (pod, value) throws(FileNote) in
                 try pod.readVolumes(value)
@@ -56,7 +57,7 @@ extension ManifestField {
                 "initContainers", .asWritten,
                 "run in order, before `containers`; those with `restartPolicy: Always` keep running",
                 .own(container)
-            ) { (pod, value) throws(FileNote) in try pod.readFirstContainers(value) },
+            ) { (pod, value) throws(FileNote) in try pod.readInitContainers(value) },
             ManifestField(
                 "containers", .asWritten,
                 "multiple containers become `programs` of one workload: they share its network and sidecar, "
@@ -75,11 +76,11 @@ extension ManifestField {
             ManifestField("automountServiceAccountToken", .withoutEffect(.notes)),
             ManifestField(
                 "imagePullSecrets", .otherwise("the registry logins of docker, podman and skopeo are used")),
-            ManifestField("hostNetwork") { (_, value) throws(FileNote) in try refuseTrue(value) },
-            ManifestField("hostPID") { (_, value) throws(FileNote) in try refuseTrue(value) },
-            ManifestField("hostIPC") { (_, value) throws(FileNote) in try refuseTrue(value) },
+            ManifestField("hostNetwork") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
+            ManifestField("hostPID") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
+            ManifestField("hostIPC") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
             ManifestField("shareProcessNamespace") { (pod, value) throws(FileNote) in
-                pod.configuration.hasInit = try value.flag("shareProcessNamespace")
+                pod.configuration.hasInit = try value.boolean("shareProcessNamespace")
             },
             ManifestField("os", .asWritten, "", .fields([ManifestField("name")])),
             ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
@@ -100,8 +101,8 @@ extension ManifestField {
             "hostnameOverride",
             fate: .withoutEffect(.notes))
 
-    private static func refuseTrue(_ value: ComposeValue) throws(FileNote) {
-        guard try value.flag("it"), case .refused(let what, let fix) = shared else { return }
+    private static func rejectHostSharing(_ value: ComposeValue) throws(FileNote) {
+        guard try value.boolean("it"), case .refused(let what, let fix) = shared else { return }
         throw value.note(what, fix: fix)
     }
 
@@ -180,7 +181,7 @@ extension ManifestField {
     private static let rights: [ManifestField] =
         identity + [
             ManifestField("privileged") { (_, value) throws(FileNote) in
-                if try value.flag("privileged") {
+                if try value.boolean("privileged") {
                     throw value.note(
                         "privileged mode isn't supported",
                         fix: "remove it, and list the required capabilities under capabilities")
@@ -188,7 +189,7 @@ extension ManifestField {
             },
             ManifestField("allowPrivilegeEscalation", .withoutEffect(.kernel)),
             ManifestField("readOnlyRootFilesystem") { (pod, value) throws(FileNote) in
-                pod.configuration.image.isReadOnly = try value.flag("readOnlyRootFilesystem")
+                pod.configuration.image.isReadOnly = try value.boolean("readOnlyRootFilesystem")
             },
             ManifestField(
                 "capabilities", .asWritten, "",
@@ -236,7 +237,7 @@ extension ManifestField {
             ManifestField(
                 "imagePullPolicy", .asWritten,
                 "by default, `mesh apply` pulls an image tagged `latest` again if it came from a registry"
-            ) { (pod, value) throws(FileNote) in try pod.readPulling(value) },
+            ) { (pod, value) throws(FileNote) in try pod.readImagePullPolicy(value) },
             ManifestField("securityContext", .asWritten, "", .fields(rights)),
             ManifestField(
                 "resources", .asWritten, "",
@@ -263,7 +264,7 @@ extension ManifestField {
                     ManifestField("configMapRef", .asWritten, "", .fields(all("name", "optional"))),
                     ManifestField("secretRef", .asWritten, "", .fields(all("name", "optional"))),
                 ])
-            ) { (pod, value) throws(FileNote) in try pod.readVariableSources(value) },
+            ) { (pod, value) throws(FileNote) in try pod.readEnvFrom(value) },
             ManifestField(
                 "env", .asWritten, "`$(NAME)` expands to the value of an earlier variable",
                 .fields(all("name", "value") + [ManifestField("valueFrom", .asWritten, "", .fields(source))])
@@ -301,7 +302,7 @@ extension ManifestField {
             ManifestField(
                 "startupProbe", .asWritten, "the time that the program may take to start", .fields(probe)
             ) {
-                (pod, value) throws(FileNote) in try pod.readStart(value)
+                (pod, value) throws(FileNote) in try pod.readStartupProbe(value)
             },
             ManifestField(
                 "lifecycle", .asWritten, "",
@@ -316,7 +317,7 @@ extension ManifestField {
                             fix: "run it before the program, with sh -c in command")),
                     ManifestField("stopSignal") { (pod, value) throws(FileNote) in
                         let text = try value.string("stopSignal")
-                        pod.configuration.image.stopSignal = try value.checked {
+                        pod.configuration.image.stopSignal = try value.withSourceLocation {
                             () throws(ConfigurationError) in
                             try ConfigurationGrammar.stopSignal(text)
                         }

@@ -7,33 +7,35 @@ extension ManifestKind {
     /// The fields of this kind of object, in the order in which they are read.
     package var fields: [ManifestField] {
         switch self {
-        case .pod: ManifestField.object(ManifestField.pod)
-        case .deployment: ManifestField.object(ManifestField.deployment + ManifestField.template)
+        case .pod: ManifestField.objectFields(ManifestField.pod)
+        case .deployment: ManifestField.objectFields(ManifestField.deployment + ManifestField.template)
         case .replicaSet, .replicationController:
-            ManifestField.object(ManifestField.copies + ManifestField.template)
-        case .statefulSet: ManifestField.object(ManifestField.statefulSet + ManifestField.template)
-        case .daemonSet: ManifestField.object(ManifestField.daemonSet + ManifestField.template)
-        case .job: ManifestField.object(ManifestField.job + ManifestField.template)
-        case .cronJob: ManifestField.object(ManifestField.cronJob)
-        case .service: ManifestField.object(ManifestField.service)
-        case .ingress: ManifestField.object(ManifestField.ingress)
-        case .configMap: ManifestField.object(nil) + ManifestField.all("data", "binaryData", "immutable")
-        case .secret: ManifestField.object(nil) + ManifestField.all("data", "stringData", "immutable", "type")
-        case .persistentVolumeClaim: ManifestField.object(ManifestField.claim)
+            ManifestField.objectFields(ManifestField.copies + ManifestField.template)
+        case .statefulSet: ManifestField.objectFields(ManifestField.statefulSet + ManifestField.template)
+        case .daemonSet: ManifestField.objectFields(ManifestField.daemonSet + ManifestField.template)
+        case .job: ManifestField.objectFields(ManifestField.job + ManifestField.template)
+        case .cronJob: ManifestField.objectFields(ManifestField.cronJob)
+        case .service: ManifestField.objectFields(ManifestField.service)
+        case .ingress: ManifestField.objectFields(ManifestField.ingress)
+        case .configMap:
+            ManifestField.objectFields(nil) + ManifestField.all("data", "binaryData", "immutable")
+        case .secret:
+            ManifestField.objectFields(nil) + ManifestField.all("data", "stringData", "immutable", "type")
+        case .persistentVolumeClaim: ManifestField.objectFields(ManifestField.claim)
         case .serviceAccount:
-            ManifestField.object(nil)
+            ManifestField.objectFields(nil)
                 + ManifestField.all(
                     "secrets", "imagePullSecrets", "automountServiceAccountToken",
                     fate: .withoutEffect(.notes))
-        case .namespace: ManifestField.object([ManifestField("finalizers", .withoutEffect(.notes))])
-        case .networkPolicy: ManifestField.object(ManifestField.networkPolicy)
-        case .podDisruptionBudget: ManifestField.object(ManifestField.disruptionBudget)
-        case .horizontalPodAutoscaler: ManifestField.object(ManifestField.autoscaler)
+        case .namespace: ManifestField.objectFields([ManifestField("finalizers", .withoutEffect(.notes))])
+        case .networkPolicy: ManifestField.objectFields(ManifestField.networkPolicy)
+        case .podDisruptionBudget: ManifestField.objectFields(ManifestField.disruptionBudget)
+        case .horizontalPodAutoscaler: ManifestField.objectFields(ManifestField.autoscaler)
         }
     }
 
     /// How mesh handles an object of this kind as a whole.
-    var fate: ComposeKey.Fate {
+    var fate: ComposeKey.Handling {
         switch self {
         case .serviceAccount: .otherwise("a program's identity is its workload's name")
         default: .asWritten
@@ -45,7 +47,7 @@ extension ManifestField {
     /// Returns the top-level fields of an object.
     ///
     /// - Parameter spec: the fields of its `spec`, or nil if the kind has no `spec`.
-    static func object(_ spec: [ManifestField]?) -> [ManifestField] {
+    static func objectFields(_ spec: [ManifestField]?) -> [ManifestField] {
         let frame = [
             ManifestField("apiVersion"), ManifestField("kind"),
             ManifestField("metadata", .asWritten, "", .fields(metadata)),
@@ -162,7 +164,8 @@ extension ManifestField {
             ManifestField("timeZone", .asWritten, "defaults to the host's time zone") {
                 (pod, value) throws(FileNote) in
                 let text = try value.string("timeZone")
-                pod.configuration.schedule.zone = try value.checked { () throws(ConfigurationError) in
+                pod.configuration.schedule.zone = try value.withSourceLocation {
+                    () throws(ConfigurationError) in
                     try ConfigurationGrammar.timeZone(text)
                 }
             },
@@ -174,7 +177,8 @@ extension ManifestField {
                     UInt64(try value.integer("startingDeadlineSeconds")))
                 pod.configuration.schedule.lateness = min(duration, Limits.healthDurationMaximum)
             },
-            ManifestField("concurrencyPolicy") { (pod, value) throws(FileNote) in try pod.readOverlap(value)
+            ManifestField("concurrencyPolicy") { (pod, value) throws(FileNote) in
+                try pod.readConcurrencyPolicy(value)
             },
             ManifestField(
                 "jobTemplate", .asWritten, "",

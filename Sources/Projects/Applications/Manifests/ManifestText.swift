@@ -56,14 +56,14 @@ package enum ManifestText {
     }
 
     /// Sets a variable in a list of `NAME=value` entries, replacing any earlier definition.
-    static func set(_ variables: inout [String], _ name: String, _ value: String) {
+    static func setVariable(_ variables: inout [String], _ name: String, _ value: String) {
         variables.removeAll { $0.hasPrefix(name + "=") }
         variables.append("\(name)=\(value)")
     }
 
     // MARK: Templates
 
-    package static let unrendered = ComposeKey.Fate.refused(
+    package static let unrendered = ComposeKey.Handling.refused(
         "this is a template ({{ … }}), which must be rendered first",
         fix: "apply the output of helm template NAME CHART")
 

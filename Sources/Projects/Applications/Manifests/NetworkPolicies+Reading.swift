@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension NetworkPolicies {
-    static func policy(_ object: ManifestObject) throws(FileNote) -> Policy {
+    static func parsePolicy(_ object: ManifestObject) throws(FileNote) -> Policy {
         let spec = object.spec
         let types = try spec?["policyTypes"]?.strings("policyTypes")
         for type in types ?? [] where type != "Ingress" && type != "Egress" {
@@ -17,8 +17,8 @@ extension NetworkPolicies {
             var found: [Rule] = []
             for item in spec?[key]?.items ?? [] {
                 var rule = Rule(peers: [], ports: [])
-                for peer in item[peers]?.items ?? [] { rule.peers.append(try self.peer(peer)) }
-                for port in item["ports"]?.items ?? [] { rule.ports.append(try self.port(port)) }
+                for peer in item[peers]?.items ?? [] { rule.peers.append(try self.parsePeer(peer)) }
+                for port in item["ports"]?.items ?? [] { rule.ports.append(try self.parsePort(port)) }
                 found.append(rule)
             }
             return found
@@ -47,12 +47,12 @@ extension NetworkPolicies {
         }
     }
 
-    private static func peer(_ value: ComposeValue) throws(FileNote) -> Peer {
+    private static func parsePeer(_ value: ComposeValue) throws(FileNote) -> Peer {
         if let block = value["ipBlock"] {
-            var networks = [try network(block["cidr"], block)]
+            var networks = [try parseNetwork(block["cidr"], block)]
             for hole in block["except"]?.items ?? [] {
-                let hole = try network(hole, block)
-                networks = networks.flatMap { $0.without(hole) }
+                let hole = try parseNetwork(hole, block)
+                networks = networks.flatMap { $0.subtracting(hole) }
             }
             return .addresses(networks)
         }
@@ -66,15 +66,15 @@ extension NetworkPolicies {
             pods: try pods.map { (value) throws(FileNote) in try LabelSelector(value) })
     }
 
-    private static func network(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote)
+    private static func parseNetwork(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote)
         -> IPNetwork
     {
         guard let value else { throw location.note("an ipBlock has no cidr", fix: "add cidr: 192.0.2.0/24") }
         let text = try value.string("cidr")
-        return try value.checked { () throws(ConfigurationError) in try IPNetwork(parsing: text) }
+        return try value.withSourceLocation { () throws(ConfigurationError) in try IPNetwork(parsing: text) }
     }
 
-    private static func port(_ value: ComposeValue) throws(FileNote) -> OpenPort {
+    private static func parsePort(_ value: ComposeValue) throws(FileNote) -> OpenPort {
         var port = OpenPort(protocol: .tcp, range: nil, name: nil)
         if let word = value["protocol"] { port.protocol = try word.flowProtocol() }
         guard let first = value["port"], !first.isNull else { return port }
@@ -96,7 +96,7 @@ extension NetworkPolicies {
 
 extension IPNetwork {
     /// Returns the networks that cover this network except `hole`: the sibling half at each prefix length down to the hole.
-    func without(_ hole: IPNetwork) -> [IPNetwork] {
+    func subtracting(_ hole: IPNetwork) -> [IPNetwork] {
         guard hole.address.isIPv4 == address.isIPv4 else { return [self] }
         if hole.length <= length { return hole.contains(start) ? [] : [self] }
         guard contains(hole.start) else { return [self] }
@@ -107,7 +107,7 @@ extension IPNetwork {
     }
 
     /// The intersection of the two networks.
-    func shared(with other: IPNetwork) -> IPNetwork? {
+    func intersection(with other: IPNetwork) -> IPNetwork? {
         guard other.address.isIPv4 == address.isIPv4 else { return nil }
         let (wide, narrow) = length <= other.length ? (self, other) : (other, self)
         return wide.contains(narrow.start) ? narrow : nil

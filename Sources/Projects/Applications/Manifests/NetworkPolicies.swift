@@ -22,9 +22,9 @@ struct PolicyMember {
     var targets: [ServicePort: UInt16] = [:]
 
     /// The ports that callers may dial, as far as the manifests declare them.
-    var dialled: Set<ServicePort> { Set(ports.map(\.port)).union(targets.keys) }
+    var dialablePorts: Set<ServicePort> { Set(ports.map(\.port)).union(targets.keys) }
 
-    func own(_ port: ServicePort) -> ServicePort {
+    func targetPort(_ port: ServicePort) -> ServicePort {
         targets[port].map { ServicePort($0, port.protocol) } ?? port
     }
 }
@@ -69,7 +69,7 @@ struct NetworkPolicies {
     }
 
     /// A set of port numbers that callers dial, where nil means all ports.
-    typealias Numbers = Set<UInt16>?
+    typealias PortNumbers = Set<UInt16>?
 
     private(set) var policies: [Policy] = []
     /// The findings about IPv6 blocks in egress rules, which have no effect.
@@ -79,7 +79,7 @@ struct NetworkPolicies {
     init(_ objects: ManifestObjects) throws(FileNote) {
         labels = objects.labels(ofNamespace:)
         for object in objects.all(.networkPolicy) {
-            let policy: Policy = try NetworkPolicies.policy(object)
+            let policy: Policy = try NetworkPolicies.parsePolicy(object)
             policies.append(policy)
             if policy.egress != nil { findings += NetworkPolicies.ipv6Findings(in: object) }
         }
@@ -96,10 +96,10 @@ struct NetworkPolicies {
         }
         let anybody = IdentityPattern(namespace: .any, name: .any)
         guard !rules.isEmpty else { return ([.init(from: anybody, ports: [])], [.any]) }
-        var found: [(from: IdentityPattern, ports: Numbers)] = []
+        var found: [(from: IdentityPattern, ports: PortNumbers)] = []
         var served: Set<ServicePort>? = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
-            let open = NetworkPolicies.dialled(at: member, by: rule.ports)
+            let open = NetworkPolicies.dialablePorts(at: member, by: rule.ports)
             guard open?.isEmpty != true else { continue }
             served = open.flatMap { open in served?.union(open) }
             for from in callers(rule, policy, others) {
@@ -115,7 +115,7 @@ struct NetworkPolicies {
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
             // If no port is allowed yet, serve the declared ports anyway, so that a changed policy can open them while the
             // program runs.
-            served.map { ($0.isEmpty ? member.dialled : $0).sorted() } ?? [.any]
+            served.map { ($0.isEmpty ? member.dialablePorts : $0).sorted() } ?? [.any]
         )
     }
 
@@ -123,13 +123,13 @@ struct NetworkPolicies {
         if rule.peers.isEmpty { return [IdentityPattern(namespace: .any, name: .any)] }
         var found: [IdentityPattern] = []
         for case .pods(let namespaces, let pods) in rule.peers {
-            let isEveryPod = pods?.isEverything ?? true
-            if isEveryPod, namespaces?.isEverything == true {
+            let isEveryPod = pods?.matchesAll ?? true
+            if isEveryPod, namespaces?.matchesAll == true {
                 found.append(IdentityPattern(namespace: .any, name: .any))
             } else if isEveryPod, namespaces == nil {
                 found.append(IdentityPattern(namespace: .exactly(policy.namespace), name: .any))
             } else {
-                found += others.filter { isMeant($0, by: namespaces, pods, policy) }.map {
+                found += others.filter { isSelected($0, by: namespaces, pods, policy) }.map {
                     IdentityPattern(namespace: .exactly($0.name.namespace), name: .exactly($0.name.name))
                 }
             }
@@ -137,7 +137,7 @@ struct NetworkPolicies {
         return found
     }
 
-    private func isMeant(
+    private func isSelected(
         _ member: PolicyMember, by namespaces: LabelSelector?, _ pods: LabelSelector?, _ policy: Policy
     ) -> Bool {
         let isThere =
@@ -152,30 +152,32 @@ struct NetworkPolicies {
     func calls(
         _ member: PolicyMember, among others: [PolicyMember]
     ) -> (calls: [WorkloadConfiguration.Call], egress: [WorkloadConfiguration.Egress]) {
-        let callees = others.filter { !$0.dialled.isEmpty }
+        let callees = others.filter { !$0.dialablePorts.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.egress.map { (policy, $0) }
         }
         guard !rules.isEmpty else {
             return (
                 callees.map { .init(target: $0.name, port: nil) },
-                NetworkPolicies.ways(["public", "lan"], [])
+                NetworkPolicies.egressRules(["public", "lan"], [])
             )
         }
-        var numbers: [WorkloadName: Numbers] = [:]
+        var numbers: [WorkloadName: PortNumbers] = [:]
         var ways: [WorkloadConfiguration.Egress] = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
-            for callee in callees where reaches(callee, rule, policy) {
-                let open = NetworkPolicies.dialled(at: callee, by: rule.ports).map { Set($0.map(\.port)) }
+            for callee in callees where ruleAllows(callee, rule, policy) {
+                let open = NetworkPolicies.dialablePorts(at: callee, by: rule.ports).map {
+                    Set($0.map(\.port))
+                }
                 guard let old = numbers[callee.name] else {
                     numbers[callee.name] = .some(open)
                     continue
                 }
                 numbers[callee.name] = .some(old.flatMap { old in open.map(old.union) })
             }
-            if rule.peers.isEmpty { ways += NetworkPolicies.ways(["public", "lan"], rule.ports) }
+            if rule.peers.isEmpty { ways += NetworkPolicies.egressRules(["public", "lan"], rule.ports) }
             for case .addresses(let networks) in rule.peers {
-                ways += NetworkPolicies.ways(networks.map(\.description), rule.ports)
+                ways += NetworkPolicies.egressRules(networks.map(\.description), rule.ports)
             }
         }
         let calls = callees.flatMap { callee -> [WorkloadConfiguration.Call] in
@@ -187,11 +189,11 @@ struct NetworkPolicies {
         return (calls, ways.filter { seen.insert($0).inserted })
     }
 
-    private func reaches(_ callee: PolicyMember, _ rule: Rule, _ policy: Policy) -> Bool {
+    private func ruleAllows(_ callee: PolicyMember, _ rule: Rule, _ policy: Policy) -> Bool {
         rule.peers.isEmpty
             || rule.peers.contains { peer in
                 if case .pods(let namespaces, let pods) = peer {
-                    isMeant(callee, by: namespaces, pods, policy)
+                    isSelected(callee, by: namespaces, pods, policy)
                 } else {
                     false
                 }
@@ -200,7 +202,9 @@ struct NetworkPolicies {
 
     /// Builds the `egress` rules for `locations` and `ports`. Skips destinations that no program may reach through a network
     /// rule, because `egress` can't express them.
-    private static func ways(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration.Egress] {
+    private static func egressRules(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration
+        .Egress]
+    {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
         return locations.flatMap { location in
             ranges.compactMap { range in
@@ -213,7 +217,7 @@ struct NetworkPolicies {
     // MARK: Clients outside the mesh
 
     /// Returns the client networks that a published port accepts: nil for all clients, and empty for none.
-    func clients(of member: PolicyMember, at port: ServicePort) -> [IPNetwork]? {
+    func allowedClients(of member: PolicyMember, at port: ServicePort) -> [IPNetwork]? {
         let rules = policies.filter { $0.selects(member) }.compactMap(\.ingress)
         guard !rules.isEmpty else { return nil }
         var networks: [IPNetwork] = []
@@ -228,16 +232,16 @@ struct NetworkPolicies {
     // MARK: Ports
 
     /// Returns the ports that callers dial to reach the ports that a rule allows, or nil for all ports.
-    static func dialled(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
+    static func dialablePorts(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
         guard !open.isEmpty else { return nil }
-        var found = member.dialled
+        var found = member.dialablePorts
         // Include undeclared ports, which the program may listen on anyway, unless the number is declared for another protocol.
         for port in open {
             guard let range = port.range, range.count <= Limits.composePortsMaximum else { continue }
-            for number in range where !member.dialled.contains(where: { $0.port == number }) {
+            for number in range where !member.dialablePorts.contains(where: { $0.port == number }) {
                 found.insert(ServicePort(number, port.protocol))
             }
         }
-        return found.filter { dialled in open.contains { $0.covers(member.own(dialled), of: member) } }
+        return found.filter { dialled in open.contains { $0.covers(member.targetPort(dialled), of: member) } }
     }
 }

@@ -15,21 +15,22 @@ extension PodReader {
         }
         for item in containers {
             var program = try program(item)
-            program.needs = needs
+            program.needs = initDependencies
             // Don't restart a Job's containers individually unless its policy is `OnFailure`, because a failed Job is retried as
             // a whole.
-            program.restart = policy == "OnFailure" ? .onFailure : isJob ? .never : configuration.restart
+            program.restart =
+                restartPolicy == "OnFailure" ? .onFailure : isJob ? .never : configuration.restart
             programs.append(program)
         }
     }
 
     /// Reads `initContainers`. Each starts once the previous one has succeeded or, if that one keeps running, has started.
-    mutating func readFirstContainers(_ value: ComposeValue) throws(FileNote) {
+    mutating func readInitContainers(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             var program = try program(item)
-            program.needs = needs
+            program.needs = initDependencies
             program.isHelper = item["restartPolicy"]?.text == "Always"
-            program.restart = program.isHelper ? .always : policy == "Never" ? .never : .onFailure
+            program.restart = program.isHelper ? .always : restartPolicy == "Never" ? .never : .onFailure
             // Exclude an ordinary init container's limits from the sum, because it has exited before the other containers start.
             if !program.isHelper { containerLimits.removeLast() }
             firstPrograms.append(program)
@@ -37,9 +38,9 @@ extension PodReader {
     }
 
     /// The Pod's `restartPolicy`.
-    private var policy: String? { object.pod?["spec"]?["restartPolicy"]?.text }
+    private var restartPolicy: String? { object.pod?["spec"]?["restartPolicy"]?.text }
 
-    private var needs: [WorkloadProgram.ProgramDependency] {
+    private var initDependencies: [WorkloadProgram.ProgramDependency] {
         firstPrograms.last.map {
             [WorkloadProgram.ProgramDependency(name: $0.name, isCompleted: !$0.isHelper)]
         } ?? []
@@ -48,8 +49,8 @@ extension PodReader {
     private mutating func program(_ item: ComposeValue) throws(FileNote) -> WorkloadProgram {
         let count = programs.count + firstPrograms.count
         let given = try item["name"]?.string("name") ?? "program-\(count)"
-        let name = try item.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.programName(ProgramName.label(given))
+        let name = try item.withSourceLocation { () throws(ConfigurationError) in
+            try ConfigurationGrammar.programName(ProgramName.sanitized(given))
         }
         var reader = self
         reader.findings = []
@@ -62,7 +63,7 @@ extension PodReader {
         reader.read(item, by: ManifestField.container, at: "\(location.key).\(given)")
         reader.probes.expand(reader.variables)
         reader.finishContainer()
-        takeOver(reader)
+        mergeContainerResults(reader)
         var program = WorkloadProgram(name: name, command: reader.configuration.command)
         program.image = reader.configuration.image
         program.user = reader.configuration.user
@@ -70,12 +71,12 @@ extension PodReader {
         program.directory = program.image.directory.isEmpty ? nil : program.image.directory
         program.image.environment = []
         program.image.directory = ""
-        (program.health, program.readiness) = reader.probes.ofProgram
+        (program.health, program.readiness) = reader.probes.programChecks
         return program
     }
 
     /// Merges the Pod-wide results of reading one container into this reader.
-    private mutating func takeOver(_ reader: PodReader) {
+    private mutating func mergeContainerResults(_ reader: PodReader) {
         findings += reader.findings
         files = reader.files
         ports = reader.ports

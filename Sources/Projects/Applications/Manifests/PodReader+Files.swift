@@ -41,7 +41,7 @@ extension PodReader {
     ) throws(FileNote) -> [(key: String, bytes: [UInt8])]? {
         let name = (reference["name"] ?? reference["secretName"])?.text ?? ""
         guard let source = objects.find(kind, name, in: namespace) else {
-            if try reference["optional"]?.flag("optional") == true { return nil }
+            if try reference["optional"]?.boolean("optional") == true { return nil }
             let near = SpellingSuggestion.nearest(
                 to: name, among: objects.all(kind, in: namespace).map(\.name))
             let made = kind == .secret ? "secret generic" : "configmap"
@@ -64,7 +64,7 @@ extension PodReader {
             }
             volumes[name] = PodVolume.none
             do throws(FileNote) { volumes[name] = try volume(item, name) } catch {
-                tell(.refused(error.error.what, fix: error.error.fix), line: error.line)
+                addFinding(.refused(error.error.what, fix: error.error.fix), line: error.line)
             }
         }
     }
@@ -88,40 +88,42 @@ extension PodReader {
         if let claim = item["persistentVolumeClaim"] {
             let claimed = try claim["claimName"]?.string("claimName") ?? name
             if objects.find(.persistentVolumeClaim, claimed, in: namespace) == nil {
-                tell(
+                addFinding(
                     .otherwise(
                         "the claim \(claimed) isn't defined in these files, and starts as an empty volume"),
                     line: item.line)
             }
             return .kept(claimed)
         }
-        if item["ephemeral"] != nil { return .shared(scratch(name), 0) }
+        if item["ephemeral"] != nil { return .shared(scratchVolumeName(name), 0) }
         if let map = item["configMap"] {
             return try files([(.configMap, map)], "configmap-\(map["name"]?.text ?? name)")
         }
         if let secret = item["secret"] {
             return try files([(.secret, secret)], "secret-\(secret["secretName"]?.text ?? name)")
         }
-        if let own = item["downwardAPI"] { return .files(try facts(own), name: "pod-\(podName)-\(name)") }
+        if let own = item["downwardAPI"] {
+            return .files(try downwardAPIFiles(own), name: "pod-\(podName)-\(name)")
+        }
         if let parts = item["projected"] {
             var files: [PodFile] = []
             for part in parts["sources"]?.items ?? [] {
-                if let map = part["configMap"] { files += try selected(.configMap, map) }
-                if let secret = part["secret"] { files += try selected(.secret, secret) }
-                if let own = part["downwardAPI"] { files += try facts(own) }
+                if let map = part["configMap"] { files += try selectedFiles(.configMap, map) }
+                if let secret = part["secret"] { files += try selectedFiles(.secret, secret) }
+                if let own = part["downwardAPI"] { files += try downwardAPIFiles(own) }
                 if part["serviceAccountToken"] != nil || part["clusterTrustBundle"] != nil {
-                    tell(.otherwise("no token is mounted, because there is no API server"))
+                    addFinding(.otherwise("no token is mounted, because there is no API server"))
                 }
             }
             return .files(files, name: "pod-\(podName)-\(name)")
         }
         // Don't report unsupported volume types here, because their rows in the field table reject them.
-        return item.entries.count > 1 ? .none : .shared(scratch(name), 0)
+        return item.entries.count > 1 ? .none : .shared(scratchVolumeName(name), 0)
     }
 
     /// Returns the name of an on-disk directory that lasts as long as its Pod. Each run of a CronJob is a new Pod, as is each
     /// retry of a Job that doesn't restart its containers.
-    private func scratch(_ name: String) -> String {
+    private func scratchVolumeName(_ name: String) -> String {
         let isOnce =
             object.kind == .cronJob || isJob && object.pod?["spec"]?["restartPolicy"]?.text != "OnFailure"
         return (isOnce ? Volume.ScratchLifetime.ofLaunch : .ofInstance).rawValue + name
@@ -138,11 +140,11 @@ extension PodReader {
             try order["sizeLimit"].map { (value) throws(FileNote) in try value.memory("sizeLimit") } ?? 0
         let bytes = size > 0 && size < 0x1p60 ? UInt64(size) : 0
         guard order["medium"]?.text == "Memory" else {
-            if bytes > 0 { tell(.otherwise("\(name) may grow beyond its sizeLimit"), line: order.line) }
-            return .shared(scratch(name), bytes)
+            if bytes > 0 { addFinding(.otherwise("\(name) may grow beyond its sizeLimit"), line: order.line) }
+            return .shared(scratchVolumeName(name), bytes)
         }
         guard containers.count == 1 else { return count > 1 ? .shared(name, bytes) : .memory(bytes) }
-        tell(
+        addFinding(
             .otherwise("\(name) is in memory, and so is empty whenever the program starts"),
             line: order.line)
         return .memory(bytes)
@@ -152,14 +154,15 @@ extension PodReader {
         _ sources: [(ManifestKind, ComposeValue)], _ name: String
     ) throws(FileNote) -> PodVolume {
         var files: [PodFile] = []
-        for (kind, source) in sources { files += try selected(kind, source) }
+        for (kind, source) in sources { files += try selectedFiles(kind, source) }
         // Use a Pod-specific name for a subset of the keys, because other Pods may select different keys of the same object.
         let isWhole = sources.allSatisfy { $0.1["items"] == nil }
         return .files(files, name: isWhole ? name : "pod-\(podName)-\(name)")
     }
 
     /// Returns a file for each key of a ConfigMap or Secret, or only for the keys listed in `items`.
-    private func selected(_ kind: ManifestKind, _ reference: ComposeValue) throws(FileNote) -> [PodFile] {
+    private func selectedFiles(_ kind: ManifestKind, _ reference: ComposeValue) throws(FileNote) -> [PodFile]
+    {
         guard let data = try data(kind, reference) else { return [] }
         guard let items = reference["items"] else {
             return data.map { PodFile(path: $0.key, bytes: $0.bytes) }
@@ -172,23 +175,23 @@ extension PodReader {
                     "there is no key \(key) to mount",
                     fix: "use one of \(data.map(\.key).joined(separator: ", "))")
             }
-            files.append(PodFile(path: try PodReader.inner(item["path"], or: key), bytes: entry.bytes))
+            files.append(PodFile(path: try PodReader.relativePath(item["path"], or: key), bytes: entry.bytes))
         }
         return files
     }
 
     /// Returns the files of a `downwardAPI` volume, which expose fields of the Pod.
-    private mutating func facts(_ source: ComposeValue) throws(FileNote) -> [PodFile] {
+    private mutating func downwardAPIFiles(_ source: ComposeValue) throws(FileNote) -> [PodFile] {
         var files: [PodFile] = []
         for item in source["items"]?.items ?? [] {
-            let path = try PodReader.inner(item["path"], or: "")
+            let path = try PodReader.relativePath(item["path"], or: "")
             let text: String
             if let resource = item["resourceFieldRef"] {
                 text = try self.text(ofResource: resource)
             } else {
                 let field = try item["fieldRef"]?["fieldPath"]?.string("fieldPath") ?? ""
                 if let section = ["metadata.labels": "labels", "metadata.annotations": "annotations"][field] {
-                    let entries = ManifestObject.texts(object.pod?["metadata"]?[section]).sorted {
+                    let entries = ManifestObject.stringDictionary(object.pod?["metadata"]?[section]).sorted {
                         $0.key < $1.key
                     }
                     text = entries.map { "\($0.key)=\"\($0.value)\"\n" }.joined()
@@ -202,7 +205,7 @@ extension PodReader {
     }
 
     /// Parses a relative path within a volume, and rejects any path that could escape the volume.
-    private static func inner(_ value: ComposeValue?, or usual: String) throws(FileNote) -> String {
+    private static func relativePath(_ value: ComposeValue?, or usual: String) throws(FileNote) -> String {
         let text = try value?.string("path") ?? usual
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard let value,
@@ -236,11 +239,11 @@ extension PodReader {
                     fix: near.map { "did you mean \($0)?" } ?? "add it to volumes:")
             }
             let path = try item["mountPath"]?.string("mountPath") ?? ""
-            let target = try item.checked { () throws(ConfigurationError) in
+            let target = try item.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeTarget(path)
             }
-            let part = try part(of: item)
-            let isReadOnly = try item["readOnly"]?.flag("readOnly") ?? false
+            let part = try subPath(of: item)
+            let isReadOnly = try item["readOnly"]?.boolean("readOnly") ?? false
             guard let source = try source(volume, part, item) else { continue }
             configuration.image.volumes.removeAll { $0.target == target }
             // Never mount a tmpfs read-only, because it would stay empty.
@@ -251,13 +254,13 @@ extension PodReader {
                 source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly),
                 followsHost: propagation != .none)
             if case .path = source.0,
-                let difference = propagation.difference(at: target, isReadOnly: mounted.isReadOnly)
+                let difference = propagation.deviation(at: target, isReadOnly: mounted.isReadOnly)
             {
-                tell(difference, line: item.line)
+                addFinding(difference, line: item.line)
             }
             if case .shared(let name, _) = volume {
                 // Containers that mount the same part of the volume share its files.
-                mounted.sharing = try self.name(part.isEmpty ? name : "\(name)/\(part)", item)
+                mounted.sharing = try self.volumeName(part.isEmpty ? name : "\(name)/\(part)", item)
                 mounted.isReadOnly = isReadOnly
             }
             configuration.image.volumes.append(mounted)
@@ -265,12 +268,12 @@ extension PodReader {
     }
 
     /// Returns the mount's `subPath` or expanded `subPathExpr`, or an empty string for the whole volume.
-    private func part(of item: ComposeValue) throws(FileNote) -> String {
+    private func subPath(of item: ComposeValue) throws(FileNote) -> String {
         var text = try item["subPath"]?.string("subPath") ?? ""
         if let expression = item["subPathExpr"] {
             text = ManifestText.expand(try expression.string("subPathExpr"), variables)
         }
-        return text.isEmpty ? "" : try PodReader.inner(item.with(.text(text, isPlain: false)), or: "")
+        return text.isEmpty ? "" : try PodReader.relativePath(item.with(.text(text, isPlain: false)), or: "")
     }
 
     /// Returns the source of a mount, or nil if the volume was rejected.
@@ -283,24 +286,24 @@ extension PodReader {
         case .none: return nil
         case .memory(let size), .shared(_, let size): return (.memory(size), false)
         case .kept(let name):
-            guard !part.isEmpty else { return (.named(try self.name(name, item)), false) }
-            tell(.otherwise("\(part) is a separate volume"))
-            return (.named(try self.name("\(name).\(part)", item)), false)
+            guard !part.isEmpty else { return (.named(try self.volumeName(name, item)), false) }
+            addFinding(.otherwise("\(part) is a separate volume"))
+            return (.named(try self.volumeName("\(name).\(part)", item)), false)
         case .host(let path, let isMade):
             let whole = part.isEmpty ? path : "\(path)/\(part)"
             workload.hostPaths.append(
                 .init(path: whole, isMade: isMade || !part.isEmpty, file: item.source.path, line: item.line))
             return (.path(whole), false)
-        case .files(let files, let name): return (try keep(files, name, part, item), true)
+        case .files(let files, let name): return (try addFileVolume(files, name, part, item), true)
         }
     }
 
     /// Creates a volume from one or more files whose contents are in the manifests.
-    private mutating func keep(
+    private mutating func addFileVolume(
         _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> Volume.Source {
         if let file = files.first(where: { $0.path == part }) {
-            let volume = try self.name("\(name).\(part)", item)
+            let volume = try self.volumeName("\(name).\(part)", item)
             add(volume, file.bytes)
             return .named(volume)
         }
@@ -314,7 +317,7 @@ extension PodReader {
         // Derive the volume's name from its file paths, so that a changed set of files gets a new volume without stale files.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
-        let volume = try self.name(stem + GeneratedVolume.suffix(of: paths), item)
+        let volume = try self.volumeName(stem + GeneratedVolume.suffix(of: paths), item)
         for (path, file) in zip(paths, own) {
             add("\(volume)/\(path)", file.bytes)
         }
@@ -326,9 +329,10 @@ extension PodReader {
         if !files.contains(file) { files.append(file) }
     }
 
-    private func name(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
+    private func volumeName(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
         let plain = String(text.map { $0 == "/" || $0 == " " ? "." : $0 })
-        return try item.checked { () throws(ConfigurationError) in try ConfigurationGrammar.volumeName(plain)
+        return try item.withSourceLocation { () throws(ConfigurationError) in
+            try ConfigurationGrammar.volumeName(plain)
         }
     }
 }

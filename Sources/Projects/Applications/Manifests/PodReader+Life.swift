@@ -11,17 +11,22 @@ struct Probes: Hashable {
     var start = MonotonicTime.Duration.seconds(0)
 
     /// The readiness condition that determines when Services route to the Pod, or nil if it has no readiness probe.
-    var ready: Readiness? {
+    var readinessCondition: Readiness? {
         guard let readiness else { return nil }
-        return liveness == nil ? .healthy : .check(whole(readiness, restarts: false))
+        return liveness == nil ? .healthy : .check(completedCheck(readiness, restarts: false))
     }
 
     /// The health check: the liveness probe, which restarts the program on failure, or else the readiness probe.
-    var check: HealthCheck? { (liveness ?? readiness).map { whole($0, restarts: liveness != nil) } }
+    var healthCheck: HealthCheck? {
+        (liveness ?? readiness).map { completedCheck($0, restarts: liveness != nil) }
+    }
 
     /// The checks for one container of a multi-container Pod, which is restarted individually.
-    var ofProgram: (health: HealthCheck?, readiness: HealthCheck?) {
-        (liveness.map { whole($0, restarts: true) }, readiness.map { whole($0, restarts: false) })
+    var programChecks: (health: HealthCheck?, readiness: HealthCheck?) {
+        (
+            liveness.map { completedCheck($0, restarts: true) },
+            readiness.map { completedCheck($0, restarts: false) }
+        )
     }
 
     /// Expands `$(NAME)` references in the probes' commands.
@@ -32,7 +37,7 @@ struct Probes: Hashable {
         }
     }
 
-    private func whole(_ probe: HealthCheck, restarts: Bool) -> HealthCheck {
+    private func completedCheck(_ probe: HealthCheck, restarts: Bool) -> HealthCheck {
         var check = probe
         check.restarts = restarts
         check.startPeriod = max(check.startPeriod, start)
@@ -42,7 +47,7 @@ struct Probes: Hashable {
 
 extension WorkloadConfiguration {
     /// Removes all readiness checks, so that callers can discover the workload regardless of its probes.
-    mutating func findUnready() {
+    mutating func removeReadinessChecks() {
         readiness = nil
         for index in programs.indices { programs[index].readiness = nil }
     }
@@ -51,21 +56,23 @@ extension WorkloadConfiguration {
 extension PodReader {
     // MARK: Probes
 
-    mutating func readLiveness(_ value: ComposeValue) throws(FileNote) { probes.liveness = try check(value) }
-
-    mutating func readReadiness(_ value: ComposeValue) throws(FileNote) {
-        probes.readiness = try check(value)
+    mutating func readLiveness(_ value: ComposeValue) throws(FileNote) {
+        probes.liveness = try parseProbe(value)
     }
 
-    mutating func readStart(_ value: ComposeValue) throws(FileNote) {
-        let check = try check(value)
+    mutating func readReadiness(_ value: ComposeValue) throws(FileNote) {
+        probes.readiness = try parseProbe(value)
+    }
+
+    mutating func readStartupProbe(_ value: ComposeValue) throws(FileNote) {
+        let check = try parseProbe(value)
         probes.start = check.startPeriod + .milliseconds(check.interval.milliseconds * UInt64(check.retries))
         // Without other probes, use the startup probe for readiness, because nothing else shows when the program has started.
         if probes.liveness == nil, probes.readiness == nil { probes.readiness = check }
     }
 
-    private func check(_ value: ComposeValue) throws(FileNote) -> HealthCheck {
-        var check = HealthCheck(test: try test(value))
+    private func parseProbe(_ value: ComposeValue) throws(FileNote) -> HealthCheck {
+        var check = HealthCheck(test: try probeHandler(value))
         check.interval = try seconds(value, "periodSeconds", usual: 10)
         check.timeout = try seconds(value, "timeoutSeconds", usual: 1)
         check.startPeriod = try seconds(value, "initialDelaySeconds", usual: 0)
@@ -84,7 +91,7 @@ extension PodReader {
         return min(.seconds(UInt64(max(count, least))), Limits.healthDurationMaximum)
     }
 
-    private func test(_ value: ComposeValue) throws(FileNote) -> HealthCheck.Test {
+    private func probeHandler(_ value: ComposeValue) throws(FileNote) -> HealthCheck.Test {
         if let command = value["exec"]?["command"] { return .command(try command.strings("command")) }
         if let page = value["httpGet"] {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
@@ -122,7 +129,7 @@ extension PodReader {
 
     // MARK: Lifecycle
 
-    mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTerminationGrace(_ value: ComposeValue) throws(FileNote) {
         workload.stopTimeout = .seconds(
             UInt64(min(try value.integer("terminationGracePeriodSeconds"), 86_400)))
     }
@@ -162,10 +169,10 @@ extension PodReader {
     /// - Parameter isOfPod: whether the field is in the Pod's spec. For a Job, it then limits each attempt instead of the whole Job.
     mutating func readDeadline(_ value: ComposeValue, isOfPod: Bool) throws(FileNote) {
         guard isJob || object.kind == .pod else {
-            return tell(.otherwise("only a Job or a Pod has a deadline"))
+            return addFinding(.otherwise("only a Job or a Pod has a deadline"))
         }
         let seconds: Int = try value.integer("activeDeadlineSeconds")
-        guard seconds > 0 else { return tell(.otherwise("0 means no deadline")) }
+        guard seconds > 0 else { return addFinding(.otherwise("0 means no deadline")) }
         let duration = MonotonicTime.Duration.seconds(min(UInt64(seconds), Limits.jobSecondsMaximum))
         if isOfPod, isJob { workload.job.tryDeadline = duration } else { workload.job.deadline = duration }
     }
@@ -176,7 +183,7 @@ extension PodReader {
         // Ignore the count for an instance with an ordinal, because each such instance is a separate workload.
         guard ordinal == nil else { return }
         let text = try value.string("replicas")
-        configuration.placement.count = try value.checked { () throws(ConfigurationError) in
+        configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.instances(text)
         }
     }
@@ -187,7 +194,7 @@ extension PodReader {
         try readCount(value)
         let together = try object.jobSpec?["parallelism"]?.integer("parallelism") ?? 1
         if configuration.placement.count != .number(UInt64(together)) {
-            tell(.otherwise("all instances run in parallel"))
+            addFinding(.otherwise("all instances run in parallel"))
         }
     }
 
@@ -196,7 +203,7 @@ extension PodReader {
     }
 
     mutating func readSuspension(_ value: ComposeValue) throws(FileNote) {
-        if try value.flag("suspend") { configuration.placement.count = .number(0) }
+        if try value.boolean("suspend") { configuration.placement.count = .number(0) }
     }
 
     // MARK: Schedules
@@ -214,13 +221,14 @@ extension PodReader {
             }
         }
         let text = fields.joined(separator: " ")
-        try value.checked { () throws(ConfigurationError) in try configuration.schedule.read(text) }
+        try value.withSourceLocation { () throws(ConfigurationError) in try configuration.schedule.read(text)
+        }
         if !configuration.schedule.isSet {
             throw value.note("the CronJob has no schedule", fix: "write schedule: \"0 3 * * *\"")
         }
     }
 
-    mutating func readOverlap(_ value: ComposeValue) throws(FileNote) {
+    mutating func readConcurrencyPolicy(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("concurrencyPolicy")
         guard let overlap = Schedule.OverlapPolicy(rawValue: text.lowercased()) else {
             throw value.note(
@@ -236,15 +244,15 @@ extension PodReader {
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
         guard !selector.matches(object.podLabels) else { return }
         throw value.note(
-            "the template's labels don't match the selector: \(selector.wording)",
+            "the template's labels don't match the selector: \(selector.displayText)",
             fix: "add the same labels to template.metadata.labels")
     }
 
     // MARK: Placement
 
-    mutating func readSelector(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNodeSelector(_ value: ComposeValue) throws(FileNote) {
         for entry in value.entries {
-            try spec(entry.key, "In", [try entry.value.string(entry.key)], entry.value)
+            try addHostCondition(entry.key, "In", [try entry.value.string(entry.key)], entry.value)
         }
     }
 
@@ -258,7 +266,7 @@ extension PodReader {
                 fix: "use exactly one entry in nodeSelectorTerms")
         }
         for item in terms.items[0]["matchExpressions"]?.items ?? [] {
-            try spec(
+            try addHostCondition(
                 try item["key"]?.string("key") ?? "", try item["operator"]?.string("operator") ?? "",
                 try item["values"]?.strings("values") ?? [], item)
         }
@@ -268,7 +276,7 @@ extension PodReader {
         }
     }
 
-    private mutating func spec(
+    private mutating func addHostCondition(
         _ label: String, _ way: String, _ values: [String], _ location: ComposeValue
     ) throws(FileNote) {
         let name = label.split(separator: "/").last.map(String.init) ?? label
@@ -276,7 +284,7 @@ extension PodReader {
             if name == "os", values != ["linux"] {
                 throw location.note("all hosts run Linux", fix: "remove the condition")
             }
-            if name == "arch" { tell(.otherwise("the image for the host's architecture is used")) }
+            if name == "arch" { addFinding(.otherwise("the image for the host's architecture is used")) }
             return
         }
         let isWanted = way == "In"
@@ -287,7 +295,7 @@ extension PodReader {
         }
         for value in values {
             let text = "\(label == "kubernetes.io/hostname" ? "host" : label)\(isWanted ? "=" : "!=")\(value)"
-            let condition = try location.checked { () throws(ConfigurationError) in
+            let condition = try location.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.hostConstraint(text)
             }
             if !configuration.placement.conditions.contains(condition) {
@@ -296,10 +304,10 @@ extension PodReader {
         }
     }
 
-    mutating func readHostName(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNodeName(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("nodeName")
         configuration.placement.conditions.append(
-            try value.checked { () throws(ConfigurationError) in
+            try value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.hostConstraint("host=\(name)")
             })
     }
@@ -339,29 +347,29 @@ extension PodReader {
     mutating func readGroup(_ value: ComposeValue) throws(FileNote) {
         group = "\(try value.integer("runAsGroup"))"
         if user == nil {
-            tell(.otherwise("the image's group is used, because runAsUser isn't set"))
+            addFinding(.otherwise("the image's group is used, because runAsUser isn't set"))
         }
     }
 
     mutating func readNonRoot(_ value: ComposeValue) throws(FileNote) {
-        mustNotBeRoot = try value.flag("runAsNonRoot")
+        mustNotBeRoot = try value.boolean("runAsNonRoot")
         guard mustNotBeRoot else { return }
         if user == "0" {
             throw value.note("runAsNonRoot conflicts with runAsUser: 0", fix: "change runAsUser")
         }
         if user == nil {
-            tell(.otherwise("the image's user isn't checked; set runAsUser to choose the user"))
+            addFinding(.otherwise("the image's user isn't checked; set runAsUser to choose the user"))
         }
     }
 
     // MARK: Host aliases
 
-    mutating func readAliases(_ value: ComposeValue) throws(FileNote) {
+    mutating func readHostAliases(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let address = try item["ip"]?.string("ip") ?? ""
             for name in item["hostnames"]?.items ?? [] {
                 let text = try name.string("hostnames")
-                let known = try name.checked { () throws(ConfigurationError) in
+                let known = try name.withSourceLocation { () throws(ConfigurationError) in
                     try ConfigurationGrammar.nameAlias("\(text)=\(address)", namespace: namespace)
                 }
                 guard case .address = known.target else {

@@ -16,7 +16,7 @@ extension PodReader {
                         ? "unknown resource limit \(entry.key)" : "unknown resource \(entry.key)",
                     fix: near.map { "did you mean \($0)?" } ?? "write memory or cpu")
             }
-            tell(
+            addFinding(
                 .otherwise("\(entry.key) in \(section) has no effect: only memory and cpu count"),
                 line: entry.line)
         }
@@ -27,7 +27,7 @@ extension PodReader {
         var limits = ResourceLimits()
         if let memory = value?["memory"] {
             let bytes = try memory.memory("memory")
-            try memory.checked { () throws(ConfigurationError) in
+            try memory.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.limit("memory=\(UInt64(min(max(bytes, 0), 0x1p60)))", into: &limits)
             }
         }
@@ -35,7 +35,7 @@ extension PodReader {
             let count = min(max(try processors.quantity("cpu"), 0), 100_000)
             // Raise a tiny CPU limit to the minimum, as Kubernetes also does.
             let least = count == 0 ? 0 : Limits.processorLimitMinimum
-            try processors.checked { () throws(ConfigurationError) in
+            try processors.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.limit(
                     "processors=\(max(least, UInt64((count * 1_000).rounded())))m", into: &limits)
             }

@@ -45,18 +45,18 @@ extension PodReader {
             else { continue }
             let ports = service.spec?["ports"]?.items ?? []
             guard let first = ports.first?["port"]?.text else { continue }
-            let name = ManifestNames.variable(service.name)
+            let name = ManifestServices.variableName(service.name)
             variables.append("\(name)_SERVICE_HOST=\(service.name)")
             variables.append("\(name)_SERVICE_PORT=\(first)")
             for port in ports {
                 guard let text = port["name"]?.text, let number = port["port"]?.text else { continue }
-                variables.append("\(name)_SERVICE_PORT_\(ManifestNames.variable(text))=\(number)")
+                variables.append("\(name)_SERVICE_PORT_\(ManifestServices.variableName(text))=\(number)")
             }
         }
     }
 
     /// Reads `envFrom`, which imports all keys of ConfigMaps and Secrets as variables.
-    mutating func readVariableSources(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvFrom(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let prefix = try item["prefix"]?.string("prefix") ?? ""
             guard let (kind, reference) = PodReader.reference(item, "configMapRef", "secretRef") else {
@@ -82,12 +82,12 @@ extension PodReader {
             }
             if let source = item["valueFrom"], !source.isNull {
                 guard let text = try self.text(from: source, name) else { continue }
-                ManifestText.set(&variables, name, text)
+                ManifestText.setVariable(&variables, name, text)
             } else {
                 let text = try item["value"].flatMap { (value) throws(FileNote) -> String? in
                     value.isNull ? nil : try value.string(name)
                 }
-                ManifestText.set(&variables, name, ManifestText.expand(text ?? "", variables))
+                ManifestText.setVariable(&variables, name, ManifestText.expand(text ?? "", variables))
             }
         }
     }
@@ -106,7 +106,7 @@ extension PodReader {
         let key = try reference["key"]?.string("key") ?? ""
         guard let data = try data(kind, reference) else { return nil }
         guard let entry = data.first(where: { $0.key == key }) else {
-            if try reference["optional"]?.flag("optional") == true { return nil }
+            if try reference["optional"]?.boolean("optional") == true { return nil }
             let near = SpellingSuggestion.nearest(to: key, among: data.map(\.key))
             throw reference.note(
                 "\(kind.rawValue)/\(reference["name"]?.text ?? "") has no key \(key)",
@@ -136,7 +136,7 @@ extension PodReader {
         switch path {
         case "metadata.name":
             if configuration.placement.count != .number(1) {
-                tell(.otherwise("all instances get the same name \(podName)"))
+                addFinding(.otherwise("all instances get the same name \(podName)"))
             }
             return podName
         case "metadata.namespace": return namespace
@@ -144,10 +144,11 @@ extension PodReader {
         case "spec.serviceAccountName":
             return pod?["spec"]?["serviceAccountName"]?.text ?? "default"
         case "spec.nodeName", "status.hostIP", "status.hostIPs":
-            tell(.otherwise("the program gets the name \(podName) instead of its host's name or address"))
+            addFinding(
+                .otherwise("the program gets the name \(podName) instead of its host's name or address"))
             return podName
         case "status.podIP", "status.podIPs":
-            tell(
+            addFinding(
                 .otherwise(
                     "instead of an address, the program gets the name \(podName), which other "
                         + "Pods can resolve"

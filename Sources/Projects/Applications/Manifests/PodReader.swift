@@ -89,7 +89,7 @@ package struct PodReader {
             findings.append(
                 ComposeFinding(
                     file: value.source.path, line: entry.line, key: "\(path).\(entry.key)",
-                    fate: ManifestField.unknown(entry, among: fields, of: object.kind.fields)))
+                    fate: ManifestField.unknownFieldRejection(entry, among: fields, of: object.kind.fields)))
         }
         for field in fields {
             // Skip null values, which Kubernetes treats as the default.
@@ -113,7 +113,7 @@ package struct PodReader {
         let before = findings.count
         // Reject unrendered templates, except in a variable's `value`, which may hold a template for the program itself.
         if field.name != "value", let text = entry.value.text, text.contains("{{") {
-            tell(ManifestText.unrendered)
+            addFinding(ManifestText.unrendered)
             return false
         }
         if let reader = field.read {
@@ -126,7 +126,9 @@ package struct PodReader {
             }
         }
         let key = location.key
-        if key != object.title, !findings[before...].contains(where: { $0.key == key }) { tell(field.fate) }
+        if key != object.title, !findings[before...].contains(where: { $0.key == key }) {
+            addFinding(field.fate)
+        }
         return switch field.fate {
         case .asWritten, .otherwise: true
         case .withoutEffect, .ignored, .refused: false
@@ -134,13 +136,13 @@ package struct PodReader {
     }
 
     /// Records how the current field is handled.
-    mutating func tell(_ fate: ComposeKey.Fate, line: Int? = nil) {
+    mutating func addFinding(_ fate: ComposeKey.Handling, line: Int? = nil) {
         findings.append(
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
     }
 
-    mutating func refuseTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileNote) {
-        if try value.flag("it") { throw value.note(what, fix: fix) }
+    mutating func rejectIfTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileNote) {
+        if try value.boolean("it") { throw value.note(what, fix: fix) }
     }
 
     // MARK: Container fields
@@ -155,7 +157,7 @@ package struct PodReader {
         if !name.contains("@"), tag ?? "latest" == "latest" { workload.followedImages.append(name) }
     }
 
-    mutating func readPulling(_ value: ComposeValue) throws(FileNote) {
+    mutating func readImagePullPolicy(_ value: ComposeValue) throws(FileNote) {
         if let index = workload.followedImages.lastIndex(of: configuration.image.name) {
             workload.followedImages.remove(at: index)
         }
@@ -200,11 +202,11 @@ package struct PodReader {
     private mutating func finish() {
         location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
-            tell(.refused("the CronJob has no schedule", fix: "add schedule: \"0 3 * * *\""))
+            addFinding(.refused("the CronJob has no schedule", fix: "add schedule: \"0 3 * * *\""))
         }
         probes.expand(variables)
-        configuration.health = probes.check
-        configuration.readiness = probes.ready
+        configuration.health = probes.healthCheck
+        configuration.readiness = probes.readinessCondition
         configuration.programs = programs + firstPrograms
         if configuration.programs.contains(where: { $0.readiness != nil }) {
             configuration.readiness = .programs
@@ -219,7 +221,7 @@ package struct PodReader {
     /// Checks and applies the settings that depend on several fields of a container.
     mutating func finishContainer() {
         if configuration.image.name.isEmpty, !findings.contains(where: \.isRefusal) {
-            tell(.refused("the program has no image", fix: "add image: NAME to its container"))
+            addFinding(.refused("the program has no image", fix: "add image: NAME to its container"))
         }
         expandCommand()
         configuration.image.environment = variables
@@ -232,7 +234,7 @@ package struct PodReader {
 extension ComposeValue {
     func port(_ key: String) throws(FileNote) -> UInt16 {
         let text = try string(key)
-        return try checked { () throws(ConfigurationError) in try ConfigurationGrammar.port(text) }
+        return try withSourceLocation { () throws(ConfigurationError) in try ConfigurationGrammar.port(text) }
     }
 
     func flowProtocol() throws(FileNote) -> FlowProtocol {

@@ -24,7 +24,7 @@ struct ServiceRelay {
     }
 
     /// Allows the relay to call only its callee, which accepts it on those ports that the policies open to any caller.
-    func connect(_ configuration: inout WorkloadConfiguration) {
+    func grantAccess(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }
             configuration.egress = []

@@ -21,15 +21,15 @@ struct BindNames {
     }
 
     private let services: [MountRoles.Service]
-    private let surroundings: MountRoles.Surroundings
+    private let surroundings: MountRoles.HostContext
 
     /// - Parameter services: the applied services of one namespace.
-    init(_ services: [MountRoles.Service], _ surroundings: MountRoles.Surroundings) {
+    init(_ services: [MountRoles.Service], _ surroundings: MountRoles.HostContext) {
         self.services = services
         self.surroundings = surroundings
     }
 
-    static func usualName(of path: String, in directory: String) -> String {
+    static func defaultVolumeName(of path: String, in directory: String) -> String {
         name(ofKey: key(of: path, in: directory))
     }
 
@@ -38,15 +38,15 @@ struct BindNames {
         mount.path.flatMap {
             key(of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count))))
         }
-        .map { MountRoles.whole($0, in: checkout) }
+        .map { MountRoles.absolutePath($0, in: checkout) }
     }
 
     /// Chooses the volume for a new bind mount.
     ///
     /// - Parameter taken: the volumes that the project already uses for other directories.
     static func newRoot(at path: String, of spec: WorkloadSpec, taken: Set<String>) -> Root {
-        let usual: String = usualName(of: path, in: spec.directory)
-        return Root(volume: taken.contains(usual) ? separateName(of: path, spec) : usual, path: path)
+        let usual: String = defaultVolumeName(of: path, in: spec.directory)
+        return Root(volume: taken.contains(usual) ? suffixedVolumeName(of: path, spec) : usual, path: path)
     }
 
     /// Returns the project's existing data bind mounts, with the paths that they have in the checkout at `directory`.
@@ -58,7 +58,7 @@ struct BindNames {
                 || surroundings.resolve(bind.spec.directory) == surroundings.resolve(directory)
         }
         func inCheckout(_ bind: OrderedBind) -> Root? {
-            bind.key.map { Root(volume: bind.root.volume, path: MountRoles.whole($0, in: directory)) }
+            bind.key.map { Root(volume: bind.root.volume, path: MountRoles.absolutePath($0, in: directory)) }
         }
         let ordered: [Root] = binds.filter(isOwn).compactMap(inCheckout)
         let orderedPaths = Set(ordered.map(\.path))
@@ -80,9 +80,10 @@ struct BindNames {
         let own = Set(
             services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
         return Set(surroundings.serviceDirectories.values).subtracting(own).sorted().flatMap { other in
-            paths(in: directory).compactMap { spec, path -> Root? in
-                let theirs: String = MountRoles.whole(BindNames.key(of: path, in: directory), in: other)
-                let name: String = BindNames.usualName(of: path, in: directory)
+            bindPaths(in: directory).compactMap { spec, path -> Root? in
+                let theirs: String = MountRoles.absolutePath(
+                    BindNames.key(of: path, in: directory), in: other)
+                let name: String = BindNames.defaultVolumeName(of: path, in: directory)
                 let title: String = spec.qualifiedName(ofVolume: name)
                 guard theirs != path, surroundings.storedVolumes.contains(title),
                     surroundings.kind(theirs) != .missing, surroundings.bindDirectory(title) == theirs
@@ -93,11 +94,11 @@ struct BindNames {
     }
 
     /// Returns the bind mount paths of the services defined in `directory`.
-    private func paths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
+    private func bindPaths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
         services.filter { $0.spec.directory == directory }.flatMap { service in
             service.configuration.images.flatMap(\.volumes).compactMap { volume in
                 guard case .path(let given) = volume.source else { return nil }
-                return (service.spec, MountRoles.whole(given, in: directory))
+                return (service.spec, MountRoles.absolutePath(given, in: directory))
             }
         }
     }
@@ -117,10 +118,10 @@ struct BindNames {
 
     /// Returns the stored volumes with a service suffix that belong to the applied services, even if their orders no longer exist.
     private func storedSeparateRoots(in directory: String) -> [Root] {
-        paths(in: directory).compactMap { spec, path in
-            let expected: String = spec.qualifiedName(ofVolume: BindNames.separateName(of: path, spec))
+        bindPaths(in: directory).compactMap { spec, path in
+            let expected: String = spec.qualifiedName(ofVolume: BindNames.suffixedVolumeName(of: path, spec))
             let prefix: String =
-                spec.qualifiedName(ofVolume: BindNames.usualName(of: path, in: directory)) + "-"
+                spec.qualifiedName(ofVolume: BindNames.defaultVolumeName(of: path, in: directory)) + "-"
             // Also match other suffixes by directory, because the service may have been renamed since its volume was created.
             let title: String? =
                 surroundings.storedVolumes.contains(expected)
@@ -170,7 +171,7 @@ struct BindNames {
         return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
     }
 
-    private static func separateName(of path: String, _ spec: WorkloadSpec) -> String {
-        "\(usualName(of: path, in: spec.directory))-\(spec.workload.name.prefix(40))"
+    private static func suffixedVolumeName(of path: String, _ spec: WorkloadSpec) -> String {
+        "\(defaultVolumeName(of: path, in: spec.directory))-\(spec.workload.name.prefix(40))"
     }
 }

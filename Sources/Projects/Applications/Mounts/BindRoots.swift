@@ -21,7 +21,7 @@ struct BindRoots {
     }
 
     /// Returns the roots that equal or contain `path` after resolving symbolic links, outermost first.
-    func enclosing(_ path: String) -> [Root] {
+    func enclosingRoots(_ path: String) -> [Root] {
         let real: String = binds.resolved(path)
         let ancestors: [String] = ["/"] + real.split(separator: "/").map { String(real[..<$0.endIndex]) }
         return ancestors.flatMap { byRealPath[$0] ?? [] }

@@ -18,7 +18,7 @@ enum MountPropagation {
     }
 
     /// Returns how mesh's bind mount deviates from the requested propagation, or nil if it doesn't.
-    func difference(at target: String, isReadOnly: Bool) -> ComposeKey.Fate? {
+    func deviation(at target: String, isReadOnly: Bool) -> ComposeKey.Handling? {
         guard self != .none else { return nil }
         if isReadOnly {
             return .otherwise(

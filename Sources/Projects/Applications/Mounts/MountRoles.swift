@@ -33,7 +33,7 @@ package struct MountRoles {
         }
     }
 
-    package struct Surroundings {
+    package struct HostContext {
         package var stateDirectory = ""
         /// The name of the host that runs `mesh apply`, or empty if it isn't in a domain.
         package var host: String = ""
@@ -69,30 +69,30 @@ package struct MountRoles {
     package private(set) var absorbed: [String: String] = [:]
 
     private let services: [Service]
-    private let surroundings: Surroundings
+    private let surroundings: HostContext
     /// The project's existing data bind mounts, for each directory from which a service is read.
     private var standingRoots: [String: BindRoots] = [:]
     /// The host paths that the project's current orders write to directly, each with the hosts that run its service.
     private lazy var writtenPaths: [(path: String, hosts: Set<String>)] = findWrittenPaths()
 
     /// - Parameter services: the services of one namespace.
-    package init(_ services: [Service], _ surroundings: Surroundings) throws(ConfigurationError) {
+    package init(_ services: [Service], _ surroundings: HostContext) throws(ConfigurationError) {
         self.services = services
         self.surroundings = surroundings
         mounts = services.map(MountRoles.mounts)
         for service in services { surroundings.binds.add(service.configuration, service.spec) }
-        for case let path? in mounts.joined().map(\.path) { try surroundings.binds.refuseEscape(of: path) }
+        for case let path? in mounts.joined().map(\.path) { try surroundings.binds.requireNoEscape(of: path) }
         for directory in Set(services.map(\.spec.directory)) {
             let roots: [Root] = BindNames(services, surroundings).existingRoots(in: directory)
             standingRoots[directory] = BindRoots(roots, surroundings.binds)
         }
-        let marks: [Mark] = try marks()
+        let marks: [ExplicitRole] = try explicitRoles()
         for (index, service) in services.enumerated() {
             for (number, mount) in mounts[index].enumerated() {
                 mounts[index][number].role = role(of: mount, in: service, marks)
             }
         }
-        try nameBinds(marks)
+        try assignBindVolumes(marks)
         nameImageVolumes()
         findProjectDirectories()
         confineNestedBinds()
@@ -104,7 +104,7 @@ package struct MountRoles {
         for index in mounts.indices {
             for (number, mount) in mounts[index].enumerated()
             where !mount.isBackedByImplicitVolume && mount.role != .project {
-                guard let path = mount.path, let passage = surroundings.binds.passage(of: path),
+                guard let path = mount.path, let passage = surroundings.binds.writableSplit(of: path),
                     path.hasSuffix(passage.subpath)
                 else { continue }
                 mounts[index][number].subpath = passage.subpath
@@ -126,7 +126,7 @@ package struct MountRoles {
             for (number, mount) in mounts[index].enumerated() where mount.role == .host && mount.isReadOnly {
                 guard let path = mount.path, path.isWithin(path: service.spec.directory),
                     [.directory, .missing].contains(surroundings.kind(path)),
-                    !MountRoles.isOfHost(path, isReadOnly: true, isInProject: true)
+                    !MountRoles.isSystemPath(path, isReadOnly: true, isInProject: true)
                 else { continue }
                 let real: String = surroundings.resolve(path)
                 let isWritten: Bool = written.contains { surroundings.resolve($0).overlaps(path: real) }
@@ -147,7 +147,7 @@ package struct MountRoles {
                 switch volume.source {
                 case .memory: return nil
                 case .named(let name): source = .named(name)
-                case .path(let path): source = .path(whole(path, in: service.spec.directory))
+                case .path(let path): source = .path(absolutePath(path, in: service.spec.directory))
                 }
                 if case .named(let name) = source, service.generated.contains(name) { return nil }
                 return Mount(source, at: volume.target, isReadOnly: volume.isReadOnly, program: program)
@@ -157,7 +157,7 @@ package struct MountRoles {
         }
     }
 
-    package static func whole(_ path: String, in directory: String) -> String {
+    package static func absolutePath(_ path: String, in directory: String) -> String {
         var parts: [Substring] = []
         for part in (path.hasPrefix("/") ? path : "\(directory)/\(path)").split(separator: "/")
         where part != "." {
@@ -166,7 +166,7 @@ package struct MountRoles {
         return "/" + parts.joined(separator: "/")
     }
 
-    package static func relative(_ path: String, to directory: String) -> String {
+    package static func relativePath(_ path: String, to directory: String) -> String {
         let (parts, base): ([Substring], [Substring]) = (
             path.split(separator: "/"), directory.split(separator: "/")
         )
@@ -176,7 +176,7 @@ package struct MountRoles {
 
     // MARK: Explicit roles from `scratch:`, `shared:` and `local:`
 
-    private struct Mark {
+    private struct ExplicitRole {
         let workload: WorkloadName
         let mount: Mount
         let role: Mount.Role
@@ -191,13 +191,13 @@ package struct MountRoles {
         }
     }
 
-    private func marks() throws(ConfigurationError) -> [Mark] {
-        var marks: [Mark] = []
+    private func explicitRoles() throws(ConfigurationError) -> [ExplicitRole] {
+        var marks: [ExplicitRole] = []
         for (service, own) in zip(services, mounts) {
             let name: WorkloadName = service.spec.workload
             for (text, role) in service.spec.placement.data.exceptions.entries {
                 let sources: [Mount.Source] = [
-                    .named(text), .path(MountRoles.whole(text, in: service.spec.directory)),
+                    .named(text), .path(MountRoles.absolutePath(text, in: service.spec.directory)),
                 ]
                 let targeted: [Mount] = own.filter { $0.target == text }
                 let found: [Mount] = targeted.isEmpty ? own.filter { sources.contains($0.source) } : targeted
@@ -210,7 +210,7 @@ package struct MountRoles {
                         fix: own.isEmpty
                             ? "remove the entry" : "use one of \(own.map(\.target).joined(separator: ", "))")
                 }
-                marks += found.map { Mark(workload: name, mount: $0, role: role) }
+                marks += found.map { ExplicitRole(workload: name, mount: $0, role: role) }
             }
         }
         for mark in marks {
@@ -229,8 +229,8 @@ package struct MountRoles {
 
     // MARK: Roles
 
-    private mutating func role(of mount: Mount, in service: Service, _ marks: [Mark]) -> Mount.Role {
-        let covering: [Mark] = marks.filter { $0.covers(mount, of: service.spec.workload) }
+    private mutating func role(of mount: Mount, in service: Service, _ marks: [ExplicitRole]) -> Mount.Role {
+        let covering: [ExplicitRole] = marks.filter { $0.covers(mount, of: service.spec.workload) }
         if let mark = covering.max(by: { ($0.mount.path?.count ?? 0) < ($1.mount.path?.count ?? 0) }) {
             return mark.role
         }
@@ -247,13 +247,13 @@ package struct MountRoles {
         let kind: FileKind = surroundings.kind(path)
         let isInProject: Bool = service.spec.directory != "/" && path.isWithin(path: service.spec.directory)
         if kind == .special
-            || MountRoles.isOfHost(path, isReadOnly: mount.isReadOnly, isInProject: isInProject)
+            || MountRoles.isSystemPath(path, isReadOnly: mount.isReadOnly, isInProject: isInProject)
         {
             return mount.isReadOnly && kind == .file ? .carried : .host
         }
         if mount.isReadOnly { return kind == .file ? .carried : .host }
         if isGlobal { return .instance }
-        if let reason = reasonToStay(path, service) {
+        if let reason = reasonToStayLocal(path, service) {
             reasons[path] = reason
             return .local
         }
@@ -270,13 +270,13 @@ package struct MountRoles {
 
     /// Returns whether `path` is a system path of the host, which holds no service data. Excludes /run/media, where removable
     /// disks appear.
-    package static func isOfHost(_ path: String, isReadOnly: Bool, isInProject: Bool = false) -> Bool {
+    package static func isSystemPath(_ path: String, isReadOnly: Bool, isInProject: Bool = false) -> Bool {
         if hostPaths.contains(path) || path.hasSuffix(".sock") { return true }
         guard !isInProject, !path.hasPrefix("/run/media/") else { return false }
         return (hostTrees + (isReadOnly ? ["/var/log"] : [])).contains(where: path.isWithin(path:))
     }
 
-    private func reasonToStay(_ path: String, _ service: Service) -> String? {
+    private func reasonToStayLocal(_ path: String, _ service: Service) -> String? {
         let real: String = surroundings.resolve(path)
         if surroundings.resolve(service.spec.source).isWithin(path: real) {
             return "it contains the project file"
@@ -284,7 +284,7 @@ package struct MountRoles {
         if real.overlaps(path: surroundings.resolve(surroundings.stateDirectory)) {
             return "it contains mesh's own files"
         }
-        guard standingRoot(of: path, in: service) == nil else { return nil }
+        guard existingRoot(of: path, in: service) == nil else { return nil }
         let other: WorkloadSpec? = surroundings.standing.first { spec in
             spec.workload.namespace != service.spec.workload.namespace
                 && spec.mounts.contains {
@@ -301,7 +301,7 @@ package struct MountRoles {
 
     /// Returns the name of the volume for a project's new bind mount.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
-        BindNames.usualName(of: path, in: directory)
+        BindNames.defaultVolumeName(of: path, in: directory)
     }
 
     /// Returns a data bind mount's directory in the given checkout of its project, or nil if the mount is outside the project.
@@ -309,17 +309,17 @@ package struct MountRoles {
         BindNames.directory(of: mount, in: checkout)
     }
 
-    private func standingRoot(of path: String, in service: Service) -> Root? {
-        standingRoots[service.spec.directory]?.enclosing(path).min { $0.path.count < $1.path.count }
+    private func existingRoot(of path: String, in service: Service) -> Root? {
+        standingRoots[service.spec.directory]?.enclosingRoots(path).min { $0.path.count < $1.path.count }
     }
 
-    private mutating func nameBinds(_ marks: [Mark]) throws(ConfigurationError) {
+    private mutating func assignBindVolumes(_ marks: [ExplicitRole]) throws(ConfigurationError) {
         var roots: [Root] = []
         for (service, own) in zip(services, mounts) {
             for case let path? in own.filter({ $0.role == .data }).map(\.path) {
                 let taken: Set<String> = standingRoots[service.spec.directory]?.volumes ?? []
                 roots.append(
-                    standingRoot(of: path, in: service)
+                    existingRoot(of: path, in: service)
                         ?? BindNames.newRoot(at: path, of: service.spec, taken: taken))
             }
         }
@@ -329,7 +329,7 @@ package struct MountRoles {
             for (number, mount) in mounts[index].enumerated() {
                 guard let path = mount.path else { continue }
                 if mount.role == .local { mounts[index][number].origin = Mount.Origin(host: "", path: path) }
-                guard let root = all.enclosing(path).first,
+                guard let root = all.enclosingRoots(path).first,
                     service.spec.placement.count != .eachHost,
                     mount.role != .local
                         || marks.contains(where: { $0.covers(mount, of: service.spec.workload) })
@@ -349,7 +349,7 @@ package struct MountRoles {
         for (directory, roots) in used {
             let outer = BindRoots(roots, surroundings.binds)
             for inner in standingRoots[directory]?.roots ?? [] {
-                for root in outer.enclosing(inner.path) where root.volume != inner.volume {
+                for root in outer.enclosingRoots(inner.path) where root.volume != inner.volume {
                     absorbed[inner.volume] = root.path
                 }
             }
@@ -394,7 +394,7 @@ package struct MountRoles {
                 guard case .path(let path) = volume.source, spec.requiresExisting(path: path) else {
                     continue
                 }
-                found.append((MountRoles.whole(path, in: spec.directory), hosts))
+                found.append((MountRoles.absolutePath(path, in: spec.directory), hosts))
             }
         }
         return found

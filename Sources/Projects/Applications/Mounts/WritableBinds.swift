@@ -7,7 +7,7 @@ import Workloads
 
 package final class WritableBinds {
     /// A path, split at the point where it enters a workload-writable directory.
-    package struct Passage: Equatable {
+    package struct WritablePathSplit: Equatable {
         /// The outermost writable directory on the path, with the symbolic links above it resolved.
         package let root: String
         /// The unresolved remainder of the path, with a leading slash.
@@ -31,9 +31,10 @@ package final class WritableBinds {
     package func add(_ configuration: WorkloadConfiguration, _ spec: WorkloadSpec) {
         for volume in configuration.images.flatMap(\.volumes) where !volume.isReadOnly {
             guard case .path(let given) = volume.source else { continue }
-            let path: String = MountRoles.whole(given, in: spec.directory)
+            let path: String = MountRoles.absolutePath(given, in: spec.directory)
             let isInProject: Bool = spec.directory != "/" && path.isWithin(path: spec.directory)
-            guard path == "/tmp" || !MountRoles.isOfHost(path, isReadOnly: false, isInProject: isInProject),
+            guard
+                path == "/tmp" || !MountRoles.isSystemPath(path, isReadOnly: false, isInProject: isInProject),
                 !resolved(spec.source).isWithin(path: resolved(path))
             else { continue }
             roots.insert(resolved(path))
@@ -49,10 +50,10 @@ package final class WritableBinds {
     }
 
     /// Returns where `path` enters a writable directory, or nil if it enters none.
-    package func passage(of path: String) -> Passage? { follow(path).passage }
+    package func writableSplit(of path: String) -> WritablePathSplit? { follow(path).passage }
 
     /// Throws if `path` enters a writable directory and then leaves it through a symbolic link.
-    package func refuseEscape(of path: String) throws(ConfigurationError) {
+    package func requireNoEscape(of path: String) throws(ConfigurationError) {
         let (real, passage) = follow(path)
         guard let passage, !real.isWithin(path: passage.root) else { return }
         throw ConfigurationError(
@@ -60,10 +61,10 @@ package final class WritableBinds {
             fix: "remove the link; if you created it yourself, mount its target instead")
     }
 
-    private func follow(_ path: String) -> (real: String, passage: Passage?) {
+    private func follow(_ path: String) -> (real: String, passage: WritablePathSplit?) {
         var rest: [Substring] = path.split(separator: "/").reversed()
         var real: String = ""
-        var passage: Passage?
+        var passage: WritablePathSplit?
         var links: Int = 0
         while let part = rest.popLast() {
             if part == "." { continue }
@@ -72,7 +73,7 @@ package final class WritableBinds {
                 continue
             }
             if passage == nil, roots.contains(real) {
-                passage = Passage(
+                passage = WritablePathSplit(
                     root: real, subpath: "/" + ([part] + rest.reversed()).joined(separator: "/"))
             }
             let next: String = "\(real)/\(part)"

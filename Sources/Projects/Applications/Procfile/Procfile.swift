@@ -5,14 +5,14 @@ import Primitives
 package enum Procfile {
     /// Returns whether the file's name marks it as a Procfile, including names such as `Procfile.dev`. The content isn't enough,
     /// because many other files have lines of this form.
-    package static func isNamed(_ path: String) -> Bool {
+    package static func hasProcfileName(_ path: String) -> Bool {
         let name = (path.split(separator: "/").last ?? "").lowercased()
         return name.contains("procfile") && !name.hasSuffix(".yaml") && !name.hasSuffix(".yml")
     }
 
     /// Returns whether every line, apart from blank lines and comments, has the form `NAME: COMMAND`.
-    package static func looksLikeOne(_ text: String) -> Bool {
-        let lines = text.lines.filter { !isSilent($0) }
+    package static func looksLikeProcfile(_ text: String) -> Bool {
+        let lines = text.lines.filter { !isBlankOrComment($0) }
         guard !lines.isEmpty else { return false }
         return lines.allSatisfy { entry($0) != nil }
     }
@@ -22,7 +22,7 @@ package enum Procfile {
     /// - Parameter variables: the variables of the directory's `.env`, each as `NAME=value`.
     package static func read(_ text: String, variables: [String]) throws(FileNote) -> [PlannedProgram] {
         var programs: [PlannedProgram] = []
-        for (index, line) in text.lines.enumerated() where !isSilent(line) {
+        for (index, line) in text.lines.enumerated() where !isBlankOrComment(line) {
             guard let (name, command) = entry(line) else {
                 throw FileNote(
                     index + 1, "\"\(line.prefix(80))\" is not a valid process definition",
@@ -33,7 +33,7 @@ package enum Procfile {
             let port = "\(5000 + 100 * programs.count)"
             program.environment = ["PORT=\(port)"] + variables
             let own = variables.last { $0.hasPrefix("PORT=") }.map { String($0.dropFirst(5)) } ?? port
-            program.settings = PlannedProgram.Setting.open(beside: [])
+            program.settings = PlannedProgram.Setting.permissiveDefaults(beside: [])
             if name == "web", UInt16(own) != nil {
                 program.settings.append(
                     .init(key: "publish", value: "127.0.0.1:\(own):\(own)", line: index + 1))
@@ -44,7 +44,7 @@ package enum Procfile {
         for index in programs.indices {
             for other in programs where other.name != programs[index].name {
                 programs[index].settings.append(
-                    .init(key: "calls", value: ProgramName.label(other.name), line: index + 1))
+                    .init(key: "calls", value: ProgramName.sanitized(other.name), line: index + 1))
             }
         }
         guard !programs.isEmpty else {
@@ -53,7 +53,7 @@ package enum Procfile {
         return programs
     }
 
-    private static func isSilent(_ line: Substring) -> Bool {
+    private static func isBlankOrComment(_ line: Substring) -> Bool {
         let text = line.drop { $0 == " " || $0 == "\t" || $0 == "\r" }
         return text.isEmpty || text.hasPrefix("#")
     }
@@ -81,7 +81,7 @@ package enum Procfile {
 }
 
 /// Parses the `.env` next to a Procfile as foreman does: one `NAME=value` per line, optionally quoted. `$` isn't expanded.
-package enum VariablesFile {
+package enum ProcfileEnvFile {
     package static func read(_ text: String) -> [String] {
         var variables: [String] = []
         var lines = text.lines[...]
@@ -103,7 +103,7 @@ package enum VariablesFile {
                 lines = lines[(end + 1)...]
             }
             while let last = value.last, last.isWhitespace { value.removeLast() }
-            value = withoutNote(value)
+            value = strippingComment(value)
             if let quote = value.first, quote == "\"" || quote == "'", value.count > 1, value.last == quote {
                 value = value.dropFirst().dropLast()
                 if quote == "\"" { value = unescaped(value)[...] }
@@ -114,7 +114,7 @@ package enum VariablesFile {
     }
 
     /// Removes a comment after a quoted value, so that `"x"  # note` becomes `"x"`.
-    private static func withoutNote(_ value: Substring) -> Substring {
+    private static func strippingComment(_ value: Substring) -> Substring {
         guard let quote = value.first, quote == "\"" || quote == "'" else { return value }
         var isEscaped = false
         for index in value.indices.dropFirst() {

@@ -13,15 +13,15 @@ package struct EnvironmentFile {
         var file = EnvironmentFile(rest: text.lines.joined(separator: "\n")[...].unicodeScalars)
         var variables: [String] = []
         while !file.rest.isEmpty {
-            guard let name = file.name() else { continue }
-            let value = file.value()
+            guard let name = file.readName() else { continue }
+            let value = file.readValue()
             if !name.isEmpty { variables.append("\(name)=\(value)") }
         }
         return variables
     }
 
     /// Reads the name before the line's `=`. Returns nil, and skips the line, if it is a comment or has no `=`.
-    private mutating func name() -> String? {
+    private mutating func readName() -> String? {
         let start = rest.prefix { $0 != "=" && $0 != "\n" }
         let words = Substring(start).split { $0 == " " || $0 == "\t" }
         rest = rest[start.endIndex...]
@@ -35,22 +35,22 @@ package struct EnvironmentFile {
         return (words.count > 1 && words[0] == "export" ? Array(words.dropFirst()) : words).joined()
     }
 
-    private mutating func value() -> String {
+    private mutating func readValue() -> String {
         var value = ""
         while let letter = rest.first, letter != "\n" {
             if letter == " " || letter == "\t" {
                 rest = rest.dropFirst()
             } else if letter == "\"" || letter == "'" {
                 rest = rest.dropFirst()
-                value += quoted(by: letter)
+                value += readQuoted(by: letter)
             } else {
-                value += unquoted()
+                value += readUnquoted()
             }
         }
         return value
     }
 
-    private mutating func quoted(by quote: Unicode.Scalar) -> String {
+    private mutating func readQuoted(by quote: Unicode.Scalar) -> String {
         var text = String.UnicodeScalarView()
         while let letter = rest.popFirst(), letter != quote {
             guard quote == "\"", letter == "\\", let escaped = rest.popFirst() else {
@@ -65,7 +65,7 @@ package struct EnvironmentFile {
     }
 
     /// Reads an unquoted value up to the end of the line, without trailing whitespace.
-    private mutating func unquoted() -> String {
+    private mutating func readUnquoted() -> String {
         var text = String.UnicodeScalarView()
         var blanks = String.UnicodeScalarView()
         while let letter = rest.first, letter != "\n" {

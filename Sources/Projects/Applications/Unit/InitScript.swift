@@ -4,7 +4,7 @@
 import Workloads
 
 package enum InitScript {
-    package static func isOne(_ text: String) -> Bool {
+    package static func isInitScript(_ text: String) -> Bool {
         text.hasPrefix("#!") && text.contains("### BEGIN INIT INFO")
     }
 
@@ -16,8 +16,8 @@ package enum InitScript {
         program.directory = "/"
         program.restart = .onFailure
         // Set `SYSTEMCTL_SKIP_REDIRECT`, because the script would otherwise delegate to systemd.
-        program.environment = ["PATH=\(ServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
-        program.settings = PlannedProgram.Setting.open(beside: [])
+        program.environment = ["PATH=\(SystemdServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
+        program.settings = PlannedProgram.Setting.permissiveDefaults(beside: [])
         if host.userID != 0 {
             program.notes.append(
                 FileNote(1, "scripts in /etc/init.d expect to run as root", fix: "apply it as root"))

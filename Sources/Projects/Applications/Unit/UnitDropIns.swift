@@ -11,8 +11,9 @@ enum UnitDropIns {
     /// - Parameters:
     ///   - unit: the unit's name, including its instance if it has one.
     ///   - directory: the directory that contains the unit file.
-    static func of(_ unit: String, in directory: String, _ host: HostFacts) -> [(file: String, text: String)]
-    {
+    static func dropIns(_ unit: String, in directory: String, _ host: HostFacts) -> [(
+        file: String, text: String
+    )] {
         let own = "\(host.home)/.config/systemd/user"
         let directories =
             directory == own ? places[1] + [own] : places.first { $0.contains(directory) } ?? [directory]

@@ -40,16 +40,16 @@ package struct UnitFile {
                 pending = (String(joined.dropLast()), number)
                 continue
             }
-            try take(joined, number, &section)
+            try parseLine(joined, number, &section)
         }
-        if let pending { try take(pending.text, pending.line, &section) }
+        if let pending { try parseLine(pending.text, pending.line, &section) }
     }
 
-    private mutating func take(_ text: String, _ line: Int, _ section: inout String) throws(FileNote) {
+    private mutating func parseLine(_ text: String, _ line: Int, _ section: inout String) throws(FileNote) {
         let trimmed = UnitFile.trimmed(text[...])
         if trimmed.isEmpty { return }
         if trimmed.hasPrefix("["), trimmed.hasSuffix("]") {
-            section = UnitKeys.spelled(section: UnitFile.trimmed(trimmed.dropFirst().dropLast()))
+            section = UnitKeys.canonicalSpelling(section: UnitFile.trimmed(trimmed.dropFirst().dropLast()))
             return
         }
         guard let equals = trimmed.firstIndex(of: "="), !section.isEmpty else {
@@ -57,7 +57,7 @@ package struct UnitFile {
                 line, "\"\(trimmed.prefix(80))\" is neither a section nor KEY=VALUE inside a section",
                 fix: "correct it")
         }
-        let key = UnitKeys.spelled(key: UnitFile.trimmed(trimmed[..<equals]), in: section)
+        let key = UnitKeys.canonicalSpelling(key: UnitFile.trimmed(trimmed[..<equals]), in: section)
         let value = String(UnitFile.trimmed(trimmed[trimmed.index(after: equals)...]))
         // Detect invalid UTF-8 by the replacement character U+FFFD, which decoding has inserted.
         guard !value.contains("\u{FFFD}") || !UnitKeys.taken.contains(key) else {
@@ -73,7 +73,7 @@ package struct UnitFile {
     }
 
     /// Returns `note` with its combined line number mapped to the drop-in file and the line within it, if it refers to a drop-in.
-    func placed(_ note: FileNote) -> FileNote {
+    func resolvingLocation(_ note: FileNote) -> FileNote {
         guard let dropIn = dropIns.last(where: { $0.linesBefore < note.line }) else { return note }
         return FileNote(note.line - dropIn.linesBefore, note.error, file: dropIn.file)
     }

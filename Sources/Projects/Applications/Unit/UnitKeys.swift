@@ -1,4 +1,4 @@
-// Classifies systemd unit keys. Each key that `ServiceReader` doesn't support is reported, unless it doesn't affect how the
+// Classifies systemd unit keys. Each key that `SystemdServiceReader` doesn't support is reported, unless it doesn't affect how the
 // program runs.
 
 import Primitives
@@ -7,7 +7,7 @@ enum UnitKeys {
     /// Returns notes about the unsupported keys in `entries`: one note per reason, listing its keys and their lines.
     static func notes(_ entries: [UnitFile.Entry]) -> [FileNote] {
         var found: [(what: String, fix: String, entries: [UnitFile.Entry])] = []
-        for entry in entries where isTold(entry) {
+        for entry in entries where needsNote(entry) {
             let group = groups.first { $0.keys.contains { entry.key.hasPrefix($0) } }
             let what = group?.what ?? "not supported by mesh"
             if let index = found.firstIndex(where: { $0.what == what }) {
@@ -26,7 +26,7 @@ enum UnitKeys {
         }
     }
 
-    private static func isTold(_ entry: UnitFile.Entry) -> Bool {
+    private static func needsNote(_ entry: UnitFile.Entry) -> Bool {
         !entry.section.hasPrefix("X-") && !entry.key.hasPrefix("X-") && entry.section != "Install"
             && !silent.contains(entry.key) && !taken.contains(entry.key) && !entry.value.isEmpty
             // Ignore references to targets, which are stages of the host's boot, because the boot is already complete.
@@ -39,14 +39,16 @@ enum UnitKeys {
         (taken.union(silent).union(["Unit", "Service", "Install", "X-Mesh"])).map { ($0.lowercased(), $0) },
         uniquingKeysWith: { first, _ in first })
 
-    static func spelled(section: Substring) -> String { spellings[section.lowercased()] ?? String(section) }
+    static func canonicalSpelling(section: Substring) -> String {
+        spellings[section.lowercased()] ?? String(section)
+    }
 
     /// Returns the canonical capitalization of `key`. Keys in [X-Mesh] are lowercase.
-    static func spelled(key: Substring, in section: String) -> String {
+    static func canonicalSpelling(key: Substring, in section: String) -> String {
         section == "X-Mesh" ? key.lowercased() : spellings[key.lowercased()] ?? String(key)
     }
 
-    /// The keys that `ServiceReader` reads.
+    /// The keys that `SystemdServiceReader` reads.
     static let taken: Set<String> = [
         "Type", "PIDFile", "PermissionsStartOnly", "ExecStart", "ExecStartPre", "ExecStartPost",
         "Environment", "EnvironmentFile",

@@ -58,14 +58,14 @@ struct UnitSpecifiers {
         case "E": isRoot ? "/etc" : host.home + "/.config"
         case "T": "/tmp"
         case "V": "/var/tmp"
-        case "m": line("/etc/machine-id")
-        case "b": line("/proc/sys/kernel/random/boot_id").map { $0.filter { $0 != "-" } }
-        case "v": line("/proc/sys/kernel/osrelease")
+        case "m": firstLine("/etc/machine-id")
+        case "b": firstLine("/proc/sys/kernel/random/boot_id").map { $0.filter { $0 != "-" } }
+        case "v": firstLine("/proc/sys/kernel/osrelease")
         default: nil
         }
     }
 
-    private func line(_ path: String) -> String? {
+    private func firstLine(_ path: String) -> String? {
         host.read(path).map { String(decoding: $0.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self) }
     }
 

@@ -32,7 +32,7 @@ package enum AlertsFile {
 
     /// Throws if a compose file contains `alerts:`. Compose ignores keys that begin with `x-`, so the alerts would silently never
     /// be sent.
-    package static func refuse(inCompose file: String) throws(ConfigurationFailure) {
+    package static func rejectAlerts(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
             let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, directory: "/")),
@@ -79,7 +79,7 @@ package enum AlertsFile {
     private static func receiver(_ item: YAMLValue, _ reader: Reader) throws(ConfigurationProblem)
         -> AlertReceiver
     {
-        guard case .mapping(let pairs) = item.content else { return try hook(nil, item, reader) }
+        guard case .mapping(let pairs) = item.content else { return try webhookReceiver(nil, item, reader) }
         let named = pairs.compactMap { $0.key.text.flatMap(AlertReceiver.Form.init) }
         let own = named.isEmpty ? mailKeys + ["token"] : named == [.mail] ? mailKeys : hookKeys
         let values = try ConfigurationCompiler.uniqueKeys(
@@ -92,7 +92,8 @@ package enum AlertsFile {
         }
         var receiver =
             named[0] == .mail
-            ? try mail(target, values["server"], reader) : try hook(named[0], target, reader)
+            ? try mailReceiver(target, values["server"], reader)
+            : try webhookReceiver(named[0], target, reader)
         for key in own where key != "server" {
             guard let value = values[key] else { continue }
             var text = key == "from" ? try reader.mailbox(value) : try reader.text(value, key)
@@ -109,11 +110,11 @@ package enum AlertsFile {
         guard (receiver.options["user"] == nil) == (receiver.options["password"] == nil) else {
             throw ConfigurationProblem(line: item.line, "a login requires user and password", fix: "set both")
         }
-        try filter(&receiver, values, reader)
+        try readFilters(&receiver, values, reader)
         return receiver
     }
 
-    private static func filter(
+    private static func readFilters(
         _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: Reader
     ) throws(ConfigurationProblem) {
         let kinds = AlertCondition.Kind.allCases.map(\.rawValue)
@@ -140,7 +141,7 @@ package enum AlertsFile {
     /// Parses a webhook receiver.
     ///
     /// - Parameter form: the receiver's type, or nil for a bare URL, whose host name determines the type.
-    private static func hook(
+    private static func webhookReceiver(
         _ form: AlertReceiver.Form?, _ value: YAMLValue, _ reader: Reader
     ) throws(ConfigurationProblem) -> AlertReceiver {
         let address = try reader.address(value, "the address", schemes: ["https", "http"])
@@ -151,7 +152,7 @@ package enum AlertsFile {
         return AlertReceiver(form == .hook ? usual ?? .hook : form ?? usual ?? .hook, address)
     }
 
-    private static func mail(
+    private static func mailReceiver(
         _ value: YAMLValue, _ server: YAMLValue?, _ reader: Reader
     ) throws(ConfigurationProblem) -> AlertReceiver {
         guard let server else {
@@ -161,7 +162,7 @@ package enum AlertsFile {
         let text = try reader.text(server, "server")
         let whole = text.contains("://") ? text : (text.hasSuffix(":465") ? "smtps://" : "smtp://") + text
         var receiver = AlertReceiver(
-            .mail, try Reader.checked(whole, "server", ["smtps", "smtp"], line: server.line))
+            .mail, try Reader.validatedURL(whole, "server", ["smtps", "smtp"], line: server.line))
         for item in Reader.items(value) { receiver.recipients.append(try reader.mailbox(item)) }
         guard !receiver.recipients.isEmpty else {
             throw ConfigurationProblem(
@@ -205,10 +206,10 @@ package enum AlertsFile {
         func address(_ value: YAMLValue, _ key: String, schemes: [String]) throws(ConfigurationProblem)
             -> String
         {
-            try Reader.checked(try text(value, key), key, schemes, line: value.line)
+            try Reader.validatedURL(try text(value, key), key, schemes, line: value.line)
         }
 
-        static func checked(_ text: String, _ key: String, _ schemes: [String], line: Int)
+        static func validatedURL(_ text: String, _ key: String, _ schemes: [String], line: Int)
             throws(ConfigurationProblem) -> String
         {
             guard !text.contains("${") else {

@@ -26,7 +26,7 @@ package struct AppliedAlerts {
     /// Stores the alert settings, and waits up to ten seconds for the reachable managers to receive them.
     ///
     /// - Returns: notes for the user.
-    package func carryOut(_ directories: MeshDirectories, _ outcomes: inout ManagedOutcomes) throws
+    package func apply(_ directories: MeshDirectories, _ outcomes: inout WorkloadOutcomes) throws
         -> [String]
     {
         var stored: StoredAlerts

@@ -39,7 +39,7 @@ package struct AppliedCompose {
         received = options.received
         typedDirectory = typed.directory
         do {
-            let found = try typed.identified(options, directories) { files, followsVariables in
+            let found = try typed.identifyProject(options, directories) { files, followsVariables in
                 try ComposeProject.name(
                     of: files.files, directory: files.directory,
                     try files.readerContext(options, followsVariables: followsVariables))
@@ -52,7 +52,7 @@ package struct AppliedCompose {
             plan = ComposePlan(
                 project, surroundings,
                 host: ComposeHost(
-                    freePort: ports.free, stateRelay: StateRelayProgram.command,
+                    freePort: ports.allocatePort, stateRelay: StateRelayProgram.command,
                     trustDomain: trustDomain))
         } catch let note as FileNote {
             throw ConfigurationFailure(
@@ -61,32 +61,32 @@ package struct AppliedCompose {
         (source, inputs) = (directory.files[0], directory.inputs)
         networks = try SharedNetworks(plan, in: directories)
         for workload in networks.workloads {
-            missing += AppliedCompose.missingFiles(of: workload, in: source, directories)
+            missing += AppliedCompose.missingPathFindings(of: workload, in: source, directories)
             workloads.append(
                 try AppliedWorkload(
                     workload, called: "the service \(workload.service)", source: directory.files[0],
                     directory: plan.project.directory, way: " by moving some to a file in a volume"))
         }
-        for index in workloads.indices { workloads[index].noteOrigin(in: plan.project.identity) }
-        SharedVolumes.complete(&workloads, in: directories)
+        for index in workloads.indices { workloads[index].setComposeOrigin(in: plan.project.identity) }
+        SharedVolumes.addSharedVolumes(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
                 _ = try SecretSources.output(of: command)
             }
         }
-        GrantedFiles.mark(&workloads, in: directories)
+        SecretAndConfigTracking.addContentHashes(&workloads, in: directories)
     }
 
     /// Returns an error for each missing host path that mesh won't create. Devices are never created, but aren't checked in a
     /// domain, where they may be on another host.
-    private static func missingFiles(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
+    private static func missingPathFindings(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
         -> [ComposeFinding]
     {
         workload.hostPaths.compactMap { place in
             let isDevice = Device.isHardware(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
                 !isDevice || DomainHosts.connectIfRunning(paths) == nil,
-                !isInDomain(place.path, of: workload, in: file, paths)
+                !isDataStoredInDomain(place.path, of: workload, in: file, paths)
             else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
@@ -98,7 +98,7 @@ package struct AppliedCompose {
     }
 
     /// Returns whether the domain already stores the data for this mount path, so that the path needn't exist in this checkout.
-    private static func isInDomain(
+    private static func isDataStoredInDomain(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
         let standing = StoredOrders.order(
@@ -115,8 +115,9 @@ package struct AppliedCompose {
     }
 
     /// Returns `path` in the absolute form with which another machine reads the same project.
-    package func sentPath(_ path: String) -> String {
-        known.identity.followsLinks ? FilePath.resolved(TypedPath.whole(path)) : TypedPath.whole(path)
+    package func portablePath(_ path: String) -> String {
+        known.identity.followsLinks
+            ? FilePath.resolved(LogicalPath.absolute(path)) : LogicalPath.absolute(path)
     }
 
     /// The files of `--env-file` or `COMPOSE_ENV_FILES`.
@@ -131,7 +132,7 @@ package struct AppliedCompose {
     /// Throws a single error that lists all problems that prevent the project from being applied.
     ///
     /// - Parameter isForOtherHost: whether to ignore missing paths, because they may exist on the host that runs the project.
-    package func refuse(isForOtherHost: Bool = false) throws(ConfigurationFailure) {
+    package func validate(isForOtherHost: Bool = false) throws(ConfigurationFailure) {
         let problems = (isForOtherHost ? plan.findings : refusals).compactMap {
             finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
@@ -147,7 +148,7 @@ package struct AppliedCompose {
     /// Records the project's identity. Call this before the project gets orders or volumes.
     package func record(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
         let projects = KnownProjects(paths)
-        var notes: KnownProjects.LocalNotes = projects.notes(on: plan.namespace)
+        var notes: KnownProjects.LocalMetadata = projects.notes(on: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
         let names: [String] = workloads.map(\.spec.workload.name)
@@ -161,15 +162,16 @@ package struct AppliedCompose {
 
     /// Throws if a different directory already uses the project's name. Directory names may collide by chance, and one project
     /// would then lose its workloads or data to the other.
-    package func refuseOutsiders(in paths: MeshPaths) throws(CommandError) {
+    package func checkProjectNameCollision(in paths: MeshPaths) throws(CommandError) {
         guard !hasExplicitName, !known.identity.isAlias, known.typedDirectory != typedDirectory else {
             return
         }
-        for (name, spec) in kept(in: paths) where spec.source != source {
+        for (name, spec) in deployedSpecs(in: paths) where spec.source != source {
             let directory: String = FilePath.directory(of: spec.source)
             let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""
             // There is no collision if the other project has an explicit name, or its directory was renamed or is on another host.
-            guard spec.isOfCompose, ProgramName.label(ownName) == ProgramName.label(plan.project.name),
+            guard spec.isFromCompose,
+                ProgramName.sanitized(ownName) == ProgramName.sanitized(plan.project.name),
                 FileStatus(spec.source) != nil,
                 FilePath.resolved(directory) != FilePath.resolved(plan.project.directory)
             else { continue }
@@ -188,7 +190,7 @@ package struct AppliedCompose {
         }
     }
 
-    private func kept(in paths: MeshPaths) -> [(WorkloadName, WorkloadSpec)] {
+    private func deployedSpecs(in paths: MeshPaths) -> [(WorkloadName, WorkloadSpec)] {
         StoredOrders.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted { $0.key < $1.key }
             .map { ($0.key, $0.value) }
     }
@@ -196,10 +198,10 @@ package struct AppliedCompose {
     /// Returns a note for each deployed service that came from this file but is no longer in it.
     ///
     /// - Parameter includesProfiles: whether to also report services whose profiles aren't enabled.
-    package func leftovers(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
+    package func orphanedServiceNotes(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
         let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
         let names = Set(workloads.map(\.configuration.workload) + inactive)
-        return kept(in: paths).filter { isOfSameFile($0.1) && !names.contains($0.0) }.map {
+        return deployedSpecs(in: paths).filter { isOfSameFile($0.1) && !names.contains($0.0) }.map {
             "\(source): note: \($0.0) is no longer in the file but is still deployed; "
                 + "remove it with mesh rm \($0.0)"
         }
@@ -208,11 +210,14 @@ package struct AppliedCompose {
     /// Returns the deployed services that are no longer in the file under any profile.
     ///
     /// - Parameter ofAllFiles: whether to include services applied from the project's other files, as Docker does.
-    package func departed(in paths: MeshPaths, ofAllFiles: Bool = false) -> [WorkloadName] {
-        let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
+    package func removedServices(in paths: MeshPaths, ofAllFiles: Bool = false) -> [WorkloadName] {
+        let known: [String] = (plan.project.root["services"]?.entries ?? []).map {
+            ProgramName.sanitized($0.key)
+        }
         let names = Set(workloads.map(\.configuration.workload))
-        return kept(in: paths).filter { name, spec in
-            (isOfSameFile(spec) || received != nil || ofAllFiles && spec.isOfCompose) && !names.contains(name)
+        return deployedSpecs(in: paths).filter { name, spec in
+            (isOfSameFile(spec) || received != nil || ofAllFiles && spec.isFromCompose)
+                && !names.contains(name)
                 && !known.contains(name.name)
         }.map(\.0)
     }
@@ -220,7 +225,7 @@ package struct AppliedCompose {
     /// The project's services that another file may still define.
     package func servicesOfOtherFiles(in paths: MeshPaths) -> Set<WorkloadName> {
         let senders: [String: String] = KnownProjects(paths).notes(on: plan.namespace).serviceDirectories
-        let others: [(WorkloadName, WorkloadSpec)] = kept(in: paths).filter { name, spec in
+        let others: [(WorkloadName, WorkloadSpec)] = deployedSpecs(in: paths).filter { name, spec in
             guard let received else {
                 return FileStatus(spec.source) != nil
                     && FilePath.resolved(spec.source) != FilePath.resolved(source)
@@ -242,7 +247,8 @@ package struct AppliedCompose {
     private func isOfSameFile(_ spec: WorkloadSpec) -> Bool {
         let names: [String] = [source, spec.source].map { String($0.split(separator: "/").last ?? "") }
         return spec.source == source
-            || spec.isOfCompose && (names[0] == names[1] || names.allSatisfy(ComposeDirectory.names.contains))
+            || spec.isFromCompose
+                && (names[0] == names[1] || names.allSatisfy(ComposeDirectory.names.contains))
     }
 
     /// Notes about mesh-specific settings that have no effect because they are misplaced or malformed.
@@ -265,10 +271,10 @@ package struct AppliedCompose {
         }
         let unset = plan.project.missing.map { "\($0.file ?? ""):\($0.line): note: \($0.error)" }
         let identity: ProjectIdentity = plan.project.identity
-        let isSeparate: Bool = identity.namespace != ProgramName.label(identity.writtenName)
+        let isSeparate: Bool = identity.namespace != ProgramName.sanitized(identity.writtenName)
         let note: String =
             "note: \(identity.name) has the namespace \(identity.namespace), because another project had "
-            + ProgramName.label(identity.writtenName)
+            + ProgramName.sanitized(identity.writtenName)
         return others + unset + (isSeparate ? [note] : [])
     }
 }
@@ -284,12 +290,14 @@ final class ComposePorts {
         self.trustDomain = trustDomain
     }
 
-    func free(_ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>) -> UInt16? {
-        if let kept = kept(workload, wanted, range) { return kept }
+    func allocatePort(_ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>)
+        -> UInt16?
+    {
+        if let kept = previouslyAssignedPort(workload, wanted, range) { return kept }
         let isAny = range == 1...UInt16.max
         // If any port will do, bind to port 0 so that the kernel chooses one, trying up to 16 times.
         for port in isAny ? Array(repeating: 0, count: 16) : Array(range) {
-            guard let port = ComposePorts.bound(port, wanted),
+            guard let port = ComposePorts.tryBind(port, wanted),
                 taken.insert(ServicePort(port, wanted.port.protocol)).inserted
             else { continue }
             return port
@@ -297,7 +305,7 @@ final class ComposePorts {
         return nil
     }
 
-    private func kept(
+    private func previouslyAssignedPort(
         _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
         guard let spec = StoredOrders.spec(of: workload, in: directories),
@@ -313,7 +321,7 @@ final class ComposePorts {
     }
 
     /// Binds `port` briefly to test it. Returns the bound port, or nil if it is unavailable.
-    private static func bound(_ port: UInt16, _ wanted: Publication) -> UInt16? {
+    private static func tryBind(_ port: UInt16, _ wanted: Publication) -> UInt16? {
         let kind: Socket.Kind = wanted.port.protocol == .udp ? .datagrams : .stream
         let endpoint = Endpoint(IPAddress(v4: wanted.address?.v4 ?? 0), port)
         guard let socket = Socket.bound(to: endpoint, kind, isBlocking: true) else { return nil }

@@ -13,7 +13,7 @@ package enum AppliedImages {
     /// - Parameters:
     ///   - pulls: whether to fetch missing images. If false, only locally known images are used.
     ///   - isFresh: whether the images have just been pulled again.
-    package static func complete(
+    package static func resolveImages(
         _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isFresh: Bool = false
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
@@ -69,7 +69,7 @@ package enum AppliedImages {
                 {
                     workloads[index].spec.health = health
                 }
-                if let health { workloads[index].checkMembers(of: settings.name, by: health) }
+                if let health { workloads[index].applyMemberHealthCheck(of: settings.name, by: health) }
             }
             workloads[index].spec.images = digests
             workloads[index].spec.imageOrigins = origins
@@ -124,7 +124,7 @@ package enum AppliedImages {
 
 extension AppliedWorkload {
     /// Applies an image's health check to the services that use the image and share another service's network.
-    fileprivate mutating func checkMembers(of image: String, by health: HealthCheck) {
+    fileprivate mutating func applyMemberHealthCheck(of image: String, by health: HealthCheck) {
         for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
         where program.image.name == image && !member.isUnchecked
             && !spec.checks.contains(where: { $0.program == program.name })

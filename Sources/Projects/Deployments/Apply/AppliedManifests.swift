@@ -32,7 +32,7 @@ package struct AppliedManifests {
         }
         let ports = ComposePorts(directories, trustDomain: trustDomain)
         plan = ManifestPlan(
-            documents, namespace: namespace, relay: StateRelayProgram.command, freePort: ports.free)
+            documents, namespace: namespace, relay: StateRelayProgram.command, freePort: ports.allocatePort)
         let generated = Dictionary(grouping: plan.files, by: \.namespace).mapValues { files in
             Set(files.map { String($0.path.prefix { $0 != "/" }) })
         }
@@ -54,7 +54,7 @@ package struct AppliedManifests {
 
     /// Returns whether a file is a Kubernetes manifest. Scans its text instead of parsing it, because unrendered templates aren't
     /// valid YAML.
-    package static func isOne(_ bytes: [UInt8]) -> Bool {
+    package static func isManifest(_ bytes: [UInt8]) -> Bool {
         guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         // Split at carriage returns too, because YAML accepts them as line endings.
         let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
@@ -66,15 +66,15 @@ package struct AppliedManifests {
         return isJSON && text.contains(Array("\"apiVersion\"".utf8)) && text.contains(Array("\"kind\"".utf8))
     }
 
-    package static func isOne(path: String) -> Bool {
-        (try? FileContent.read(path, atMost: Limits.composeFileBytesMaximum)).map(isOne) ?? false
+    package static func isManifest(path: String) -> Bool {
+        (try? FileContent.read(path, atMost: Limits.composeFileBytesMaximum)).map(isManifest) ?? false
     }
 
     private static func documents(_ path: String) throws(FileNote) -> [ComposeValue] {
         let source = ComposeSource(path: path, directory: FilePath.directory(of: path))
         let bytes: [UInt8]
         do throws(CommandError) {
-            bytes = try SOPSFile.plain(
+            bytes = try SOPSFile.decryptIfNeeded(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
         let text = String(decoding: (try? TextFileNormalizer.utf8(bytes)) ?? bytes, as: UTF8.self)
@@ -99,7 +99,7 @@ package struct AppliedManifests {
     package var refusals: [ComposeFinding] { findings.filter(\.isRefusal) }
 
     /// Throws a single error that lists all problems that prevent the manifests from being applied.
-    package func refuse() throws(ConfigurationFailure) {
+    package func validate() throws(ConfigurationFailure) {
         let problems = refusals.compactMap { finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
             return ConfigurationProblem(

@@ -31,25 +31,25 @@ package struct AppliedPrograms {
         }
         let holder = [ProgramSearch.findMeshProgram("mesh-runner") ?? "mesh-runner", "hold", "--"]
         do {
-            if ServiceReader.isOne(text) {
+            if SystemdServiceReader.isServiceUnit(text) {
                 let unit = String(
                     path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...])
-                let program = try ServiceReader.read(
-                    text, unit: unit, directory: directory, host: AppliedPrograms.host(), holder: holder)
+                let program = try SystemdServiceReader.read(
+                    text, unit: unit, directory: directory, host: AppliedPrograms.hostFacts(), holder: holder)
                 return [try workload(program, namespace: "default")]
             }
-            if InitScript.isOne(text) {
-                let program = InitScript.read(path: path, host: AppliedPrograms.host(), holder: holder)
+            if InitScript.isInitScript(text) {
+                let program = InitScript.read(path: path, host: AppliedPrograms.hostFacts(), holder: holder)
                 return [try workload(program, namespace: "default")]
             }
-            guard Procfile.isNamed(path) || Procfile.isNamed(self.name ?? "") else {
-                try refuseNameless(text)
+            guard Procfile.hasProcfileName(path) || Procfile.hasProcfileName(self.name ?? "") else {
+                try rejectMisnamedProcfile(text)
                 return nil
             }
             let programs = try Procfile.read(
-                try ComposeDirectory.text(path) ?? text, variables: try variables())
+                try ComposeDirectory.readEnvFile(path) ?? text, variables: try variables())
             let name = directory.split(separator: "/").last.map(String.init) ?? "default"
-            return try programs.map { try workload($0, namespace: ProgramName.label(name)) }
+            return try programs.map { try workload($0, namespace: ProgramName.sanitized(name)) }
         } catch let note as FileNote {
             throw ConfigurationFailure(
                 file: note.file ?? path, problems: [ConfigurationProblem(line: note.line, note.error)])
@@ -58,11 +58,11 @@ package struct AppliedPrograms {
 
     /// Throws a specific error if the file looks like a Procfile but isn't named like one. Parsed as a workload's config, it
     /// would get a misleading error about its first line.
-    private func refuseNameless(_ text: String) throws(FileNote) {
+    private func rejectMisnamedProcfile(_ text: String) throws(FileNote) {
         let isOther =
             path.hasSuffix(".yaml") || path.hasSuffix(".yml")
             || ConfigurationKind(Array(text.utf8)) != .workload
-        guard !isOther, Procfile.looksLikeOne(text),
+        guard !isOther, Procfile.looksLikeProcfile(text),
             !text.lines.contains(where: { $0.hasPrefix("workload:") })
         else { return }
         throw FileNote(
@@ -72,10 +72,10 @@ package struct AppliedPrograms {
 
     /// The variables of the directory's `.env`.
     private func variables() throws -> [String] {
-        try ComposeDirectory.text(directory + "/.env").map(VariablesFile.read) ?? []
+        try ComposeDirectory.readEnvFile(directory + "/.env").map(ProcfileEnvFile.read) ?? []
     }
 
-    private static func host() -> HostFacts {
+    private static func hostFacts() -> HostFacts {
         let entry = getpwuid(geteuid())
         return HostFacts(
             hostName: ownHostName(),
@@ -97,7 +97,7 @@ package struct AppliedPrograms {
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(
                 namespace: setting("namespace") ?? namespace,
-                name: setting("workload") ?? ProgramName.label(program.name)))
+                name: setting("workload") ?? ProgramName.sanitized(program.name)))
         configuration.isNamed = true
         configuration.command = program.command
         configuration.restart = program.restart

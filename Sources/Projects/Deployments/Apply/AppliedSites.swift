@@ -20,7 +20,7 @@ package enum AppliedSites {
     /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
     ///
     /// - Parameter removed: the workloads that the same command removes, and whose addresses are therefore free.
-    package static func complete(
+    package static func resolveSites(
         _ applied: [AppliedWorkload], removing removed: [WorkloadName] = [], _ directories: MeshDirectories
     ) throws
         -> [AppliedWorkload]
@@ -30,9 +30,9 @@ package enum AppliedSites {
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
             let sites = try workload.spec.placement.sites.flatMap(\.splitByScheme).compactMap {
                 site -> Site? in
-                do { return try completed(site, of: workload, directories.paths) } catch {
+                do { return try resolvedSite(site, of: workload, directories.paths) } catch {
                     let failure = CommandError(error)
-                    try refuse(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
+                    try rejectSite(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
                     return site.hasAccessControl ? site.denyingAllClients : nil
                 }
             }
@@ -42,10 +42,10 @@ package enum AppliedSites {
         let runner: RunnerClient? =
             routes.isEmpty && applied.allSatisfy(\.configuration.publish.isEmpty)
             ? nil : try RunnerClient.connectIfWorkloadsExist(directories)
-        if let runner { try ClaimChecks.refuse(workloads, removing: removed, runner) }
+        if let runner { try ClaimChecks.validate(workloads, removing: removed, runner) }
         guard !routes.isEmpty else { return workloads }
         let standing: [SitePlan.Route] = try runner.map { try SitePlan.currentRoutes($0).routes } ?? []
-        try refuseConflicts(&routes, with: standing.filter { !removed.contains($0.workload) }, &workloads)
+        try checkConflicts(&routes, with: standing.filter { !removed.contains($0.workload) }, &workloads)
         for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
             [$0.call, $0.login].compactMap { $0 }
         }) {
@@ -59,7 +59,7 @@ package enum AppliedSites {
     }
 
     /// Reports conflicts between the applied routes and the deployed routes of other workloads, which it adds to `routes`.
-    private static func refuseConflicts(
+    private static func checkConflicts(
         _ routes: inout [SitePlan.Route], with standing: [SitePlan.Route],
         _ workloads: inout [AppliedWorkload]
     ) throws {
@@ -74,7 +74,7 @@ package enum AppliedSites {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
                 continue
             }
-            try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
+            try rejectSite(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
             // Remove the conflicting site from the spec, because a 0.2.0 host would give it to the workload whose name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
@@ -85,17 +85,17 @@ package enum AppliedSites {
         }
     }
 
-    private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
+    private static func rejectSite(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
         let failure = CommandError("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
-        guard workload.hasIngress else { throw failure }
+        guard workload.isFromManifest else { throw failure }
         Notices.send("note: an Ingress rule isn't served: \(failure)\n")
     }
 
-    private static func completed(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
+    private static func resolvedSite(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
         -> Site
     {
         var site = given
-        site.port = try site.port ?? port(of: workload, paths)
+        site.port = try site.port ?? inferPort(of: workload, paths)
         let users: [Substring] = site.passwords.map { $0.prefix { $0 != ":" } }
         if let user = users.first(where: { user in users.count { $0 == user } > 1 }) {
             throw CommandError(
@@ -149,7 +149,7 @@ package enum AppliedSites {
     }
 
     /// Infers the program's port from the first of these that specifies any: `serves`, `publish`, `health`, the image.
-    private static func port(of workload: AppliedWorkload, _ paths: MeshPaths) throws -> UInt16 {
+    private static func inferPort(of workload: AppliedWorkload, _ paths: MeshPaths) throws -> UInt16 {
         let configuration = workload.configuration
         var checked: [UInt16] = []
         if case .probe(let probe)? = configuration.health?.test { checked = [probe.port] }
@@ -183,8 +183,8 @@ package enum AppliedSites {
     // MARK: Waiting for sites to be served
 
     /// Waits for the applied sites, and adds their outcomes. A certificate order that failed earlier is retried immediately.
-    package static func report(
-        _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout ManagedOutcomes
+    package static func waitAndReport(
+        _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout WorkloadOutcomes
     )
         throws
     {
@@ -194,7 +194,7 @@ package enum AppliedSites {
         }
         let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
-        let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))
+        let lenient = Set(workloads.filter(\.isFromManifest).map(\.spec.workload))
         var report = try SiteReport(runner)
         try report.requestCertificates(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
@@ -218,7 +218,7 @@ package enum AppliedSites {
                 case .failed(let why) where lenient.contains(workload):
                     outcomes.add(workload, "isn't served at \(addresses): \(why)")
                 case .failed(let why):
-                    outcomes.fail(workload, "isn't served at \(addresses): \(why.what)", fix: why.fix)
+                    outcomes.addFailure(workload, "isn't served at \(addresses): \(why.what)", fix: why.fix)
                 }
             }
         }
@@ -240,7 +240,7 @@ package enum AppliedSites {
 extension AppliedWorkload {
     /// Whether the workload comes from a Kubernetes manifest. Manifests are applied even if their Ingress can't be served, as in
     /// earlier releases.
-    fileprivate var hasIngress: Bool { compose?.service.contains("/") == true }
+    fileprivate var isFromManifest: Bool { compose?.service.contains("/") == true }
 }
 
 /// Hashes site passwords with the system's libcrypt, because deployment orders carry only bcrypt hashes.

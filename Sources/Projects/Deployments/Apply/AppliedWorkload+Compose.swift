@@ -44,7 +44,7 @@ extension AppliedWorkload {
         spec.environment += [OpenInput.variable(for: inputs)].compactMap { $0 }
     }
 
-    mutating func noteOrigin(in project: ProjectIdentity) {
+    mutating func setComposeOrigin(in project: ProjectIdentity) {
         spec.composeOrigin = ComposeOrigin(
             project: project,
             services: (compose?.services ?? []).map {

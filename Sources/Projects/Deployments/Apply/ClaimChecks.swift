@@ -13,7 +13,9 @@ enum ClaimChecks {
     /// Throws if a port or site address is taken. Conflicts between sites that this host can read are left to `SitePlan`.
     ///
     /// - Parameter removed: the workloads that the same command removes.
-    static func refuse(_ applied: [AppliedWorkload], removing removed: [WorkloadName], _ runner: RunnerClient)
+    static func validate(
+        _ applied: [AppliedWorkload], removing removed: [WorkloadName], _ runner: RunnerClient
+    )
         throws
     {
         let names = Set(applied.map(\.spec.workload) + removed)

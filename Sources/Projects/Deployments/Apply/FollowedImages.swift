@@ -7,7 +7,7 @@ import Workloads
 
 extension ImageStore {
     /// Pulls the named images again if they came from a registry. If the registry is unreachable, the local image is used.
-    func follow(_ names: [String]) {
+    func pullAgain(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) })
         where isFromRegistry(name) {
             do throws(CommandError) { _ = try bring(ImageSource(of: name), as: name) } catch {

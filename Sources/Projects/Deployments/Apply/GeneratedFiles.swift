@@ -39,8 +39,8 @@ package struct GeneratedFiles {
                 EmbeddedFile(name: $0.key, mode: 0o444, user: geteuid(), group: getegid(), content: $0.value)
             }
         }
-        let content: [UInt8] = try ComposeNeeds.content(of: file)
-        let (user, group): (UInt32, UInt32) = try ids(of: file)
+        let content: [UInt8] = try ComposePrerequisites.content(of: file)
+        let (user, group): (UInt32, UInt32) = try hostOwnerIDs(of: file)
         let permission: UInt32 = user == geteuid() ? 0o400 : group == getegid() ? 0o040 : 0o004
         guard content.count <= Limits.carriedBytesMaximum, geteuid() == 0 || file.mode & permission != 0
         else {
@@ -53,7 +53,9 @@ package struct GeneratedFiles {
 
     /// Returns the host ids of the file's owner. Determines them by changing the owner of an empty file, because only the
     /// launcher knows the subordinate ids.
-    private mutating func ids(of file: ComposeWorkload.ManagedFile) throws -> (user: UInt32, group: UInt32) {
+    private mutating func hostOwnerIDs(of file: ComposeWorkload.ManagedFile) throws -> (
+        user: UInt32, group: UInt32
+    ) {
         guard let owner = file.owner, owner != "0:0" else { return (geteuid(), getegid()) }
         if let known = owners[owner] { return known }
         var template: [CChar] = Array("/tmp/mesh-owner.XXXXXX".utf8CString)
@@ -61,7 +63,7 @@ package struct GeneratedFiles {
         let directory = String(cString: made)
         defer { _ = try? removeTree(directory) }
         try FileContent.write([], to: directory + "/file")
-        try ComposeNeeds.give(directory + "/file", toOwnerOf: file)
+        try ComposePrerequisites.changeOwner(directory + "/file", toOwnerOf: file)
         var status = stat()
         guard stat(directory + "/file", &status) == 0 else { throw WriteFailure.unwritable(directory) }
         owners[owner] = (status.st_uid, status.st_gid)

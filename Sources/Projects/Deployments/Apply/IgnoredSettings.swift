@@ -18,12 +18,12 @@ package enum IgnoredSettings {
     ///
     /// - Parameter isInDomain: whether the host is in a domain. A service that runs on every host is backed up only on a
     ///   standalone host.
-    package static func gaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
+    package static func coverageGaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
         -> [WorkloadName: [ConfigurationError]]
     {
         var gaps: [WorkloadName: [ConfigurationError]] = [:]
         for workload in workloads {
-            gaps[workload.spec.workload] = self.gaps(of: workload, isInDomain, paths)
+            gaps[workload.spec.workload] = self.coverageGaps(of: workload, isInDomain, paths)
         }
         let members = workloads.map { workload in
             var spec = workload.spec
@@ -48,7 +48,7 @@ package enum IgnoredSettings {
         return gaps
     }
 
-    private static func gaps(of workload: AppliedWorkload, _ isInDomain: Bool, _ paths: MeshPaths)
+    private static func coverageGaps(of workload: AppliedWorkload, _ isInDomain: Bool, _ paths: MeshPaths)
         -> [ConfigurationError]
     {
         let name = workload.spec.workload
@@ -99,7 +99,7 @@ package enum IgnoredSettings {
                 return AppliedWorkload(
                     spec: spec, configuration: typed, generatedVolumes: spec.generatedVolumes)
             }
-            let gaps = gaps(in: workloads, isInDomain: hosts.scope == .domain, paths)
+            let gaps = coverageGaps(in: workloads, isInDomain: hosts.scope == .domain, paths)
             for spec in workloads.map(\.spec) {
                 for setting in spec.ignoredSettings + (gaps[spec.workload] ?? []) {
                     found[setting] = spec.source

@@ -28,13 +28,13 @@ package struct SharedNetworks {
                 }
         }.sorted { $0.workload < $1.workload }
         let links = NetworkLinks(others)
-        let dormant = plan.dormantServices
+        let dormant = plan.disabledServicesByNetwork
         var table = Table(["WORKLOAD", "CALLER FROM ANOTHER PROJECT", "NETWORK", ""])
         var hasCallers = false
         for index in workloads.indices {
             var configuration = workloads[index].configuration
             let networks = workloads[index].networks
-            SharedNetworks.admitRuns(to: &configuration, networks, dormant)
+            SharedNetworks.acceptOneOffRuns(to: &configuration, networks, dormant)
             let known =
                 others.isEmpty ? [] : specs[configuration.workload]?.decodedConfiguration?.accepts ?? []
             let callers: [(WorkloadName, String)]
@@ -53,7 +53,7 @@ package struct SharedNetworks {
 
     /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no callers accepts itself,
     /// because its own `mesh run` instances couldn't find it otherwise.
-    private static func admitRuns(
+    private static func acceptOneOffRuns(
         to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
         _ dormant: [String: [WorkloadName]]
     ) {

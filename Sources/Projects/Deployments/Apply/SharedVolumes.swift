@@ -12,7 +12,7 @@ import Workloads
 
 package enum SharedVolumes {
     /// Adds the shared image-declared volumes to both the owning and the inheriting services, for the images that this host has.
-    package static func complete(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
+    package static func addSharedVolumes(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
         var declared: [WorkloadName: [ComposeWorkload.ImageVolume]] = [:]
         let store = ImageStore(paths: paths)
         for compose in workloads.compactMap(\.compose).flatMap(\.services) where compose.sharesVolumes {

@@ -14,7 +14,7 @@ struct Buildah {
 
     /// - Parameter local: the registries on this host, which may use plain HTTP.
     init(in paths: MeshPaths, local: Set<String>) throws(CommandError) {
-        guard Buildah.isThere("buildah") else {
+        guard Buildah.isInstalled("buildah") else {
             throw CommandError(
                 "build: needs buildah, which isn't installed",
                 fix: "as root: apt install buildah; or build the image elsewhere and set image:")
@@ -29,11 +29,11 @@ struct Buildah {
             _ = try? removeTree("\(paths.state)/builds/\(name)")
         }
         try PrivateDirectory.make(directory + "/empty", in: paths)
-        _ = try file("registries.conf", Buildah.registries(local))
+        _ = try writeFile("registries.conf", Buildah.registriesConfig(local))
     }
 
     /// Returns the text of `registries.conf`: the host's own settings, plus Docker's defaults for anything that they don't set.
-    private static func registries(_ local: Set<String>) -> String {
+    private static func registriesConfig(_ local: Set<String>) -> String {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let named = getenv("CONTAINERS_REGISTRIES_CONF").map { [String(cString: $0)] } ?? []
         let files = named + ["\(home)/.config/containers/registries.conf", "/etc/containers/registries.conf"]
@@ -54,14 +54,14 @@ struct Buildah {
     }
 
     /// Returns whether buildah's own store has an image of that name, such as an image that podman built.
-    func has(_ name: String) throws(CommandError) -> Bool {
-        Buildah.word(try run(["images", "--quiet", "--", name])) != nil
+    func hasImage(_ name: String) throws(CommandError) -> Bool {
+        Buildah.lastOutputWord(try run(["images", "--quiet", "--", name])) != nil
     }
 
-    func end() { _ = try? removeTree(directory) }
+    func cleanUp() { _ = try? removeTree(directory) }
 
     /// Writes `text` to a file in the build's directory, and returns the file's path.
-    func file(_ name: String, _ text: String) throws(CommandError) -> String {
+    func writeFile(_ name: String, _ text: String) throws(CommandError) -> String {
         try FileContent.write(Array(text.utf8), to: "\(directory)/\(name)")
         return "\(directory)/\(name)"
     }
@@ -69,12 +69,12 @@ struct Buildah {
     /// Copies one of mesh's images into buildah's store.
     ///
     /// - Returns: the image's id in that store.
-    func take(_ image: StoredImage) throws(CommandError) -> String {
+    func importImage(_ image: StoredImage) throws(CommandError) -> String {
         // Import through a symbolic link, because buildah names the image after its path, which must not contain capitals or colons.
         let link = "mesh-base-\(image.hash.prefix(12))"
         symlink("\(paths.imageLayoutsDirectory)/\(image.hash)", "\(directory)/empty/\(link)")
         let pulled = try run(["pull", "--quiet", "oci:\(link)"])
-        guard pulled.hasSucceeded, let id = Buildah.word(pulled) else {
+        guard pulled.hasSucceeded, let id = Buildah.lastOutputWord(pulled) else {
             throw CommandError(
                 "buildah cannot import \(image.title): \(ImageToolErrors.lastOutput(pulled.errorOutput))",
                 fix: "check that buildah info works for this user and that the disk has free space")
@@ -86,7 +86,7 @@ struct Buildah {
         let former = try id(of: name)
         var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
         // Use chroot isolation if no container runtime is installed, because `RUN` instructions would otherwise need one.
-        if !["crun", "runc"].contains(where: Buildah.isThere) { words += ["--isolation", "chroot"] }
+        if !["crun", "runc"].contains(where: Buildah.isInstalled) { words += ["--isolation", "chroot"] }
         let built = try run(words + ["--", context], isShown: isatty(STDERR_FILENO) == 1)
         if built.hasSucceeded, let former, try id(of: name) != former { _ = try run(["rmi", former]) }
         return built
@@ -109,10 +109,10 @@ struct Buildah {
     }
 
     private func id(of name: ImageName) throws(CommandError) -> String? {
-        Buildah.word(try run(["images", "--quiet", tag(name)]))
+        Buildah.lastOutputWord(try run(["images", "--quiet", tag(name)]))
     }
 
-    private static func word(_ run: ToolRun) -> String? {
+    private static func lastOutputWord(_ run: ToolRun) -> String? {
         String(decoding: run.output, as: UTF8.self).split(whereSeparator: \.isWhitespace).last.map(
             String.init)
     }
@@ -128,7 +128,7 @@ struct Buildah {
             isShown: isShown)
     }
 
-    private static func isThere(_ program: String) -> Bool {
+    private static func isInstalled(_ program: String) -> Bool {
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         return ProgramSearch.find(program, directory: "/", searchPath: path) != nil
     }

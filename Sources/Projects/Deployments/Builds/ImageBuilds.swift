@@ -35,12 +35,12 @@ struct ImageBuilds {
         self.pulls = pulls
     }
 
-    func makes(_ name: ImageName) -> Bool { names.contains(name) }
+    func buildsImage(_ name: ImageName) -> Bool { names.contains(name) }
 
     /// Builds the image `name` if it is needed. Each image is built at most once.
     mutating func build(_ name: ImageName) throws(CommandError) {
         guard let service = open.removeValue(forKey: name),
-            let order = service.build.map({ received?.build($0) ?? $0 }),
+            let order = service.build.map({ received?.withReceivedContext($0) ?? $0 }),
             isFresh || service.pulling == .builds || store.image(name) == nil
         else { return }
         let location = "\(service.file):\(order.line): \(service.service)"
@@ -51,10 +51,10 @@ struct ImageBuilds {
         let bases = try bases(of: order, dockerfile, building: name)
         let buildah = try Buildah(
             in: store.paths, local: Set(bases.values.map(\.name).filter(\.hasLocalRegistry).map(\.registry)))
-        defer { buildah.end() }
+        defer { buildah.cleanUp() }
         var options = try options(of: order, bases, buildah)
         if let dockerfile {
-            options += ["--file", try buildah.file("Dockerfile", dockerfile.text)]
+            options += ["--file", try buildah.writeFile("Dockerfile", dockerfile.text)]
             if let path, FileStatus(path + ".dockerignore") != nil {
                 options += ["--ignorefile", path + ".dockerignore"]
             }
@@ -78,7 +78,7 @@ struct ImageBuilds {
         var image = try store.bring(try buildah.export(name), as: name)
         // Inherit the base image's health check here, because mesh stores it outside the OCI configuration, where buildah doesn't
         // see it.
-        if image.healthCheck == nil, let base = dockerfile?.healthSource(of: order.target),
+        if image.healthCheck == nil, let base = dockerfile?.healthCheckBaseImage(of: order.target),
             let check = bases[base]?.image?.healthCheck
         {
             image.healthCheck = check
@@ -123,8 +123,8 @@ struct ImageBuilds {
             guard let name = try? ImageName(parsing: text) else { continue }
             try build(name)
             // Don't use the stored image as the base if it has the name being built, because the image would be built on top of itself.
-            let isTaken = name != own && (makes(name) || !pulls && !order.pulls)
-            if isTaken, !makes(name) { try refreshBase(name) }
+            let isTaken = name != own && (buildsImage(name) || !pulls && !order.pulls)
+            if isTaken, !buildsImage(name) { try refreshBase(name) }
             bases[word] = (name, isTaken ? store.image(name) : nil)
         }
         return bases
@@ -141,8 +141,8 @@ struct ImageBuilds {
         var contexts = order.directories
         for (word, base) in bases {
             if let image = base.image {
-                contexts[word] = "container-image://" + (try buildah.take(image))
-            } else if try !buildah.has(base.name.shortName) {
+                contexts[word] = "container-image://" + (try buildah.importImage(image))
+            } else if try !buildah.hasImage(base.name.shortName) {
                 // Use the fully qualified name, because the host's aliases map some short names to registries other than Docker's.
                 contexts[word] = "docker-image://" + base.name.reference
             } else if order.images[word] != nil {
@@ -156,9 +156,9 @@ struct ImageBuilds {
             switch secret {
             case .copy(let path): options += ["--secret", "id=\(name),src=\(path)"]
             case .text(let text):
-                options += ["--secret", "id=\(name),src=\(try buildah.file("secret-\(index)", text))"]
+                options += ["--secret", "id=\(name),src=\(try buildah.writeFile("secret-\(index)", text))"]
             case .output(let command):
-                let path = try buildah.file("secret-\(index)", "")
+                let path = try buildah.writeFile("secret-\(index)", "")
                 try FileContent.write(try SecretSources.output(of: command), to: path)
                 options += ["--secret", "id=\(name),src=\(path)"]
             }

@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 extension ComposeDirectory {
-    struct Identified {
+    struct IdentifiedProject {
         /// The project's files, with symbolic links resolved if the project's identity requires that.
         let files: ComposeDirectory
         let project: KnownProject
@@ -17,19 +17,19 @@ extension ComposeDirectory {
     /// Determines which project these files belong to.
     ///
     /// - Parameter name: reads the project's name from the given files, with or without the variables that earlier releases ignored.
-    func identified(
+    func identifyProject(
         _ options: ComposeSelection, _ paths: MeshPaths,
         name: (ComposeDirectory, _ followsVariables: Bool) throws -> ComposeProject.GivenName
-    ) throws -> Identified {
+    ) throws -> IdentifiedProject {
         let typed: ComposeProject.GivenName = try name(self, true)
         if let sent = options.received?.identity {
-            return Identified(
+            return IdentifiedProject(
                 files: self, project: KnownProject(sent, .recorded), hasExplicitName: typed.isExplicit)
         }
         var choice = ProjectChoice(writtenName: typed.text, typedDirectory: directory)
         let real: ComposeDirectory = followingLinks(options)
         if real.files != files || real.directory != directory, let earlier = try? name(real, true) {
-            choice.resolved = ProjectChoice.Reading(
+            choice.resolved = ProjectChoice.Candidate(
                 name: earlier.text, directory: earlier.isExplicit ? nil : real.directory)
             if !typed.isExplicit, earlier.text != typed.text {
                 (choice.otherReleases, choice.linkTarget) = (releases(beside: real.directory), real.directory)
@@ -43,7 +43,7 @@ extension ComposeDirectory {
         }
         let project: KnownProject = try KnownProjects(paths).project(
             for: choice, refusesEjected: options.refusesEjected)
-        return Identified(
+        return IdentifiedProject(
             files: project.identity.followsLinks && choice.resolved != nil ? real : self, project: project,
             hasExplicitName: typed.isExplicit)
     }
@@ -51,19 +51,19 @@ extension ComposeDirectory {
     private func usesLaterVariables(_ options: ComposeSelection) -> Bool {
         let variables: [String: String] = ProcessEnvironment.environment()
         return variables["COMPOSE_ENV_FILES"] != nil || variables[ComposeEnvironment.disablingVariable] != nil
-            || ComposeEnvironment.firstDirectory(options) != directory
+            || ComposeEnvironment.initialDirectory(options) != directory
     }
 
     /// Returns the unlinked release directories next to `target`, if `target` is in a `releases` directory. Capistrano and
     /// similar tools move the symbolic link `current` from one such directory to the next.
-    private func releases(beside target: String) -> [ProjectChoice.Reading] {
+    private func releases(beside target: String) -> [ProjectChoice.Candidate] {
         let top: String = FilePath.resolved(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
         // Skip release directories that a symbolic link points to, because each belongs to that link's project.
         let linked = Set(FileBytes.names(in: top).map { FilePath.resolved("\(top)/\($0)") })
         return FileBytes.names(in: top + "/releases").compactMap { name in
             let path: String = "\(top)/releases/\(name)"
-            return linked.contains(path) ? nil : ProjectChoice.Reading(name: name, directory: path)
+            return linked.contains(path) ? nil : ProjectChoice.Candidate(name: name, directory: path)
         }
     }
 }

@@ -28,12 +28,13 @@ package struct ComposeDirectory {
         (given, self.isSearched) = (files, isSearched)
         let placed: [String] = files.map(place)
         directory =
-            options.projectDirectory.map { place(TypedPath.whole($0)) }
+            options.projectDirectory.map { place(LogicalPath.absolute($0)) }
             ?? FilePath.directory(of: placed.first ?? "/")
         let overrides: [String] =
-            placed.count == 1 && options.file.isEmpty ? ComposeDirectory.override(of: placed[0]) : []
+            placed.count == 1 && options.file.isEmpty ? ComposeDirectory.overrideFiles(of: placed[0]) : []
         let isListed: Bool =
-            !overrides.isEmpty && isSearched && !followsLinks && !ComposeDirectory.listed(options).isEmpty
+            !overrides.isEmpty && isSearched && !followsLinks
+            && !ComposeDirectory.filesFromEnvironment(options).isEmpty
         self.files = placed + (isListed ? [] : overrides)
     }
 
@@ -41,30 +42,30 @@ package struct ComposeDirectory {
         ComposeDirectory(given, options, isSearched: isSearched, followsLinks: true)
     }
 
-    package static func project(in directory: String) -> String? {
+    package static func composeFile(in directory: String) -> String? {
         names.first { FileStatus("\(directory)/\($0)")?.isDirectory == false }.map {
             directory == "/" ? "/\($0)" : "\(directory)/\($0)"
         }
     }
 
     /// Returns whether `name` is a default name of a compose file or override file, which docker compose finds automatically.
-    package static func isNamed(_ name: String) -> Bool {
+    package static func isDefaultFileName(_ name: String) -> Bool {
         names.contains(name) || name.contains("compose.override.y")
     }
 
     /// Returns the files to apply: those on the command line, or else those in `COMPOSE_FILE`, or else the compose file in the
     /// current directory or its nearest ancestor that has one.
-    package static func named(_ paths: [String], _ options: ComposeSelection?) throws(CommandError)
+    package static func filesToApply(_ paths: [String], _ options: ComposeSelection?) throws(CommandError)
         -> [String]
     {
         let given = paths + (options?.file ?? [])
         guard given.isEmpty else { return given }
         let selection: ComposeSelection = options ?? ComposeSelection()
-        if case let files = listed(selection), !files.isEmpty { return files }
-        let here: String = ComposeEnvironment.firstDirectory(selection)
+        if case let files = filesFromEnvironment(selection), !files.isEmpty { return files }
+        let here: String = ComposeEnvironment.initialDirectory(selection)
         for var directory in [here, FilePath.resolved(here)] {
             while true {
-                if let project = project(in: directory) { return [project] }
+                if let project = composeFile(in: directory) { return [project] }
                 guard directory != "/" else { break }
                 directory = FilePath.directory(of: directory)
             }
@@ -78,14 +79,14 @@ package struct ComposeDirectory {
     }
 
     /// Returns the files listed in the `COMPOSE_FILE` variable.
-    private static func listed(_ options: ComposeSelection) -> [String] {
-        let variables: [String: String] = ComposeEnvironment.ofCommand(options)
+    private static func filesFromEnvironment(_ options: ComposeSelection) -> [String] {
+        let variables: [String: String] = ComposeEnvironment.commandVariables(options)
         let separator: String = variables["COMPOSE_PATH_SEPARATOR"].flatMap { $0.isEmpty ? nil : $0 } ?? ":"
         return (variables["COMPOSE_FILE"] ?? "").split(separator: separator).map(String.init)
     }
 
     /// Returns the override file (such as `compose.override.yaml`) next to `path`, if it exists and `path` has a default name.
-    private static func override(of path: String) -> [String] {
+    private static func overrideFiles(of path: String) -> [String] {
         guard names.contains(where: { path.hasSuffix("/" + $0) }) else { return [] }
         let base = path[...(path.lastIndex(of: "/") ?? path.startIndex)]
         let paths = ["compose", "docker-compose"].flatMap {
@@ -115,7 +116,7 @@ package struct ComposeDirectory {
     }
 
     /// Returns whether a file is a compose file, judging by its top-level keys, or by its name if it can't be parsed.
-    package static func isOne(_ bytes: [UInt8], path: String) -> Bool {
+    package static func isComposeFile(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSource(path: path, directory: "/")
         guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         let words = ["services", "include"]
@@ -143,7 +144,7 @@ package struct ComposeDirectory {
         throws(FileNote) -> ComposeEnvironment
     {
         var environment = try ComposeEnvironment(options, in: directory, followsVariables: followsVariables)
-        let first: String = ComposeEnvironment.firstDirectory(options)
+        let first: String = ComposeEnvironment.initialDirectory(options)
         // The `.env` of the command's directory takes precedence over the project's, as the shell's variables do.
         if isSearched, followsVariables, environment.namedFiles.isEmpty,
             FilePath.resolved(first) != FilePath.resolved(directory)
@@ -157,12 +158,12 @@ package struct ComposeDirectory {
         -> ComposeProject.ReaderContext
     {
         let environment: ComposeEnvironment = try environment(
-            options, followsVariables: followsVariables, read: ComposeDirectory.text)
+            options, followsVariables: followsVariables, read: ComposeDirectory.readEnvFile)
         let (shell, inputs): ([String: String], ComposeInputs) = (environment.shell, inputs)
         var missing: [FileNote] = []
         func read(_ path: String) throws(FileNote) -> String? {
             inputs.files.insert(path)
-            return try ComposeDirectory.text(path)
+            return try ComposeDirectory.readEnvFile(path)
         }
         let variables: [String: String] = try environment.variables(
             read: read, used: { inputs.usedNames.insert($0) }, missed: { missing.append($0) })
@@ -177,7 +178,7 @@ package struct ComposeDirectory {
                 inputs.files.insert(source.path)
                 let key: String = "\(source.path) \(source.directory)"
                 if let trees = inputs.trees[key] { return trees }
-                let trees: [ComposeValue] = try ComposeDirectory.tree(
+                let trees: [ComposeValue] = try ComposeDirectory.parseDocuments(
                     source, mayBeEmpty: files.dropFirst().contains(source.path))
                 inputs.trees[key] = trees
                 return trees
@@ -186,7 +187,7 @@ package struct ComposeDirectory {
         if !environment.readsDefaultFile { inputs.usedNames.insert(ComposeEnvironment.disablingVariable) }
         let isFound: Bool =
             ComposeDirectory.names.contains { files[0].hasSuffix("/" + $0) }
-            && files.dropFirst().allSatisfy(ComposeDirectory.override(of: files[0]).contains)
+            && files.dropFirst().allSatisfy(ComposeDirectory.overrideFiles(of: files[0]).contains)
         inputs.shell = shell
         inputs.profiles =
             options.profile.isEmpty && shell["COMPOSE_PROFILES"] == nil ? [] : surroundings.profiles
@@ -196,16 +197,18 @@ package struct ComposeDirectory {
         inputs.envFiles = environment.namedFiles
         surroundings.missing = missing
         surroundings.overrides = options.overrides
-        surroundings.decryption = SOPSFile.decryption(of:)
+        surroundings.decryption = SOPSFile.decryptionCommand(of:)
         return surroundings
     }
 
-    private static func tree(_ source: ComposeSource, mayBeEmpty: Bool) throws(FileNote) -> [ComposeValue] {
+    private static func parseDocuments(_ source: ComposeSource, mayBeEmpty: Bool) throws(FileNote)
+        -> [ComposeValue]
+    {
         do {
             // Reading one extra byte detects a file that is too long.
             let bytes = try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1)
             if mayBeEmpty, isEmpty(bytes) { return [] }
-            return try ComposeDocument.read(try SOPSFile.plain(bytes, at: source.path), source)
+            return try ComposeDocument.read(try SOPSFile.decryptIfNeeded(bytes, at: source.path), source)
         } catch let note as FileNote {
             throw note
         } catch let failure as CommandError {
@@ -216,11 +219,11 @@ package struct ComposeDirectory {
     }
 
     /// Returns the text of an env file, or nil if the file doesn't exist.
-    package static func text(_ path: String) throws(FileNote) -> String? {
+    package static func readEnvFile(_ path: String) throws(FileNote) -> String? {
         guard FileStatus(path)?.isDirectory == false else { return nil }
         let bytes: [UInt8]
         do throws(CommandError) {
-            bytes = try SOPSFile.variables(
+            bytes = try SOPSFile.decryptEnvFile(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch {
             throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)

@@ -35,10 +35,11 @@ struct ComposeDocument {
     /// Returns all YAML documents of a file. Kubernetes manifests often contain several.
     static func readAll(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         do throws(ConfigurationProblem) {
-            return try compose(bytes, source)
+            return try parseYAML(bytes, source)
         } catch {
             // Retry with plain spaces, in case unusual ones caused the error.
-            if let plain = TextFileNormalizer.withPlainSpaces(bytes), let values = try? compose(plain, source)
+            if let plain = TextFileNormalizer.withPlainSpaces(bytes),
+                let values = try? parseYAML(plain, source)
             {
                 return values
             }
@@ -46,7 +47,7 @@ struct ComposeDocument {
         }
     }
 
-    private static func compose(
+    private static func parseYAML(
         _ bytes: [UInt8], _ source: ComposeSource
     ) throws(ConfigurationProblem) -> [ComposeValue] {
         guard bytes.count <= Limits.composeFileBytesMaximum else {
@@ -56,7 +57,7 @@ struct ComposeDocument {
         }
         let bytes = try TextFileNormalizer.utf8(bytes)
         let text = try YAMLDocument.validText(bytes)
-        try refuseBombs(bytes)
+        try rejectYAMLBombs(bytes)
         do {
             let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
             return try withExtendedLifetime(parser) {
@@ -87,7 +88,7 @@ struct ComposeDocument {
     }
 
     /// Rejects a potential YAML bomb: a file with many anchors and aliases, and a key that is an alias or a collection.
-    private static func refuseBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+    private static func rejectYAMLBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
         guard bytes.contains(UInt8(ascii: "*")) else { return }
         var anchors = 0
         var aliases = 0
@@ -146,7 +147,7 @@ struct ComposeDocument {
                 "the file has more than \(Limits.composeValuesMaximum) values after expanding aliases",
                 fix: "use fewer aliases")
         }
-        let joining = try joining(node, line)
+        let joining = try mergeMode(node, line)
         func made(_ content: ComposeValue.Content) -> ComposeValue {
             ComposeValue(content, joining: joining, source: source, line: line)
         }
@@ -167,7 +168,7 @@ struct ComposeDocument {
         }
     }
 
-    private func joining(_ node: Node, _ line: Int) throws(ConfigurationProblem) -> ComposeValue.Joining {
+    private func mergeMode(_ node: Node, _ line: Int) throws(ConfigurationProblem) -> ComposeValue.MergeMode {
         switch node.tag.description {
         case "!reset": return .reset
         case "!override": return .override
@@ -192,7 +193,7 @@ struct ComposeDocument {
             }
             let value = try value(item, within: keyLine, depth: depth + 1)
             if name.string == "<<", name.style == .plain {
-                merged += try self.merged(value, keyLine)
+                merged += try self.mergeKeyEntries(value, keyLine)
             } else {
                 own.append(.init(key: TextFileNormalizer.trimmed(name.string), line: keyLine, value: value))
             }
@@ -203,7 +204,7 @@ struct ComposeDocument {
     }
 
     /// Returns the entries that the YAML merge key adds for `<<: *common` or `<<: [*a, *b]`.
-    private func merged(
+    private func mergeKeyEntries(
         _ value: ComposeValue, _ line: Int
     ) throws(ConfigurationProblem) -> [ComposeValue.Entry] {
         var found: [ComposeValue.Entry] = []

@@ -21,44 +21,45 @@ package struct ComposeEnvironment {
     /// - Parameter followsVariables: false to choose the files as releases up to 0.4 did.
     init(_ options: ComposeSelection, in directory: String, followsVariables: Bool = true) throws(FileNote) {
         self.directory = directory
-        shell = try ComposeInputs.shell(in: directory, received: options.received)
-        namedFiles = options.envFile.map(TypedPath.whole)
+        shell = try ComposeInputs.shellVariables(in: directory, received: options.received)
+        namedFiles = options.envFile.map(LogicalPath.absolute)
         let isExport: Bool = shell[ComposeInputs.exportVariable] != nil
         if namedFiles.isEmpty, followsVariables || isExport {
             namedFiles = (shell["COMPOSE_ENV_FILES"] ?? "").split(separator: ",").map {
                 let name = String($0.drop { $0 == " " })
-                return isExport ? MountRoles.whole(name, in: directory) : TypedPath.whole(name)
+                return isExport ? MountRoles.absolutePath(name, in: directory) : LogicalPath.absolute(name)
             }
         }
         guard followsVariables, let text = shell[ComposeEnvironment.disablingVariable], !text.isEmpty else {
             return
         }
-        guard let isDisabled = ComposeEnvironment.flag(text) else {
+        guard let isDisabled = ComposeEnvironment.parseBool(text) else {
             let error = ConfigurationError(
                 "\(ComposeEnvironment.disablingVariable)=\(text) is neither true nor false",
                 fix: "set it to 1 or 0")
-            throw FileNote(1, error, file: MountRoles.whole(".env", in: directory))
+            throw FileNote(1, error, file: MountRoles.absolutePath(".env", in: directory))
         }
         readsDefaultFile = !isDisabled
     }
 
     /// Parses a Boolean value as docker does. Returns nil if the text is neither true nor false.
-    package static func flag(_ text: String) -> Bool? {
+    package static func parseBool(_ text: String) -> Bool? {
         ["1", "t", "true"].contains(text.lowercased())
             ? true : ["0", "f", "false"].contains(text.lowercased()) ? false : nil
     }
 
     /// The directory in which docker compose looks for `.env` before it knows the project.
-    static func firstDirectory(_ options: ComposeSelection) -> String {
-        options.projectDirectory.map(TypedPath.whole)
-            ?? options.file.first.map { FilePath.directory(of: TypedPath.whole($0)) } ?? TypedPath.whole(".")
+    static func initialDirectory(_ options: ComposeSelection) -> String {
+        options.projectDirectory.map(LogicalPath.absolute)
+            ?? options.file.first.map { FilePath.directory(of: LogicalPath.absolute($0)) }
+            ?? LogicalPath.absolute(".")
     }
 
     /// Returns the variables that select the project and the command's defaults. Errors in env files are ignored here, because
     /// the compose reader reports them later.
-    package static func ofCommand(_ options: ComposeSelection) -> [String: String] {
-        let environment: ComposeEnvironment? = try? ComposeEnvironment(options, in: firstDirectory(options))
-        return (try? environment?.variables(read: ComposeDirectory.text)) ?? environment?.shell
+    package static func commandVariables(_ options: ComposeSelection) -> [String: String] {
+        let environment: ComposeEnvironment? = try? ComposeEnvironment(options, in: initialDirectory(options))
+        return (try? environment?.variables(read: ComposeDirectory.readEnvFile)) ?? environment?.shell
             ?? ProcessEnvironment.environment()
     }
 
@@ -74,7 +75,7 @@ package struct ComposeEnvironment {
         throws(FileNote) -> [String: String]
     {
         var variables: [String: String] = shell
-        let defaultFiles: [String] = readsDefaultFile ? [MountRoles.whole(".env", in: directory)] : []
+        let defaultFiles: [String] = readsDefaultFile ? [MountRoles.absolutePath(".env", in: directory)] : []
         for path in namedFiles.isEmpty ? defaultFiles : namedFiles {
             guard let text = try read(path) else {
                 if namedFiles.isEmpty { continue }

@@ -33,7 +33,8 @@ final class ComposeInputs: @unchecked Sendable {
     }
 
     /// Returns the shell's variables, with those that `mesh config export` has written to `directory` as defaults.
-    static func shell(in directory: String, received: ReceivedProject? = nil) throws(FileNote) -> [String:
+    static func shellVariables(in directory: String, received: ReceivedProject? = nil) throws(FileNote)
+        -> [String:
         String]
     {
         var variables: [String: String] = ProcessEnvironment.environment()
@@ -41,7 +42,7 @@ final class ComposeInputs: @unchecked Sendable {
             return sent.merging(["HOME": variables["HOME"] ?? "/", "PWD": directory]) { $1 }
         }
         let path: String = "\(directory)/\(FileArchive.exportedVariablesName)"
-        guard let text = try ComposeDirectory.text(path) else { return variables }
+        guard let text = try ComposeDirectory.readEnvFile(path) else { return variables }
         do throws(FileNote) {
             // The exported `HOME` overrides the shell's, because under another home directory a bind mount would refer to
             // different data.

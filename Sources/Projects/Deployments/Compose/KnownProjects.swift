@@ -1,7 +1,7 @@
 // The compose projects of the machine that a command acts on, and this host's records about them.
 //
 //   STATE/compose/NAMESPACE          the `ProjectIdentity`
-//                /NAMESPACE.json     the `LocalNotes`
+//                /NAMESPACE.json     the `LocalMetadata`
 
 import AgentLogic
 import HostClient
@@ -16,7 +16,7 @@ import Workloads
 
 package struct KnownProjects {
     /// The project's metadata that is stored only on the host that applied it.
-    package struct LocalNotes: Equatable {
+    package struct LocalMetadata: Equatable {
         package var typedDirectory: String?
         package var isEjected: Bool = false
         /// Maps mesh's volume names to docker's.
@@ -38,9 +38,9 @@ package struct KnownProjects {
         if let ask = KnownProjects.ofOtherMachine {
             guard let remote = try ask() else { return KnownProject(choice.earlierIdentity, .namespace) }
             known = remote
-        } else if case let settled = identities().values.filter(choice.isSettled), settled.count == 1 {
+        } else if case let settled = identities().values.filter(choice.isDetermined), settled.count == 1 {
             // Fast path: exactly one recorded project matches, so there is no need to read all deployment orders or query the runner.
-            known = [withNotes(KnownProject(settled[0], .recorded))]
+            known = [withLocalMetadata(KnownProject(settled[0], .recorded))]
         } else {
             known = try all()
         }
@@ -56,7 +56,7 @@ package struct KnownProjects {
         if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
             choice.linkTarget != nil
         {
-            var notes: LocalNotes = notes(on: identity.namespace)
+            var notes: LocalMetadata = notes(on: identity.namespace)
             notes.typedDirectory = choice.typedDirectory
             try? record(identity, notes)
         }
@@ -73,7 +73,7 @@ package struct KnownProjects {
     package func all() throws(CommandError) -> [KnownProject] {
         let specs: [String: [WorkloadSpec]] = Dictionary(
             grouping: StoredOrders.specs(in: paths).values.filter {
-                $0.isOfCompose && !IdentityPattern.meshOwn.matches($0.workload)
+                $0.isFromCompose && !IdentityPattern.meshOwn.matches($0.workload)
             }, by: \.workload.namespace)
         let stateDirectory: String = paths.state + "/data"
         let states: [String] = FileBytes.names(in: stateDirectory).filter {
@@ -85,7 +85,7 @@ package struct KnownProjects {
             var project = KnownProject(
                 namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
             project.isInUse = used.contains(namespace)
-            return withNotes(project)
+            return withLocalMetadata(project)
         }
     }
 
@@ -108,18 +108,18 @@ package struct KnownProjects {
         return found
     }
 
-    private func withNotes(_ given: KnownProject) -> KnownProject {
+    private func withLocalMetadata(_ given: KnownProject) -> KnownProject {
         var project: KnownProject = given
-        let notes: LocalNotes = notes(on: project.identity.namespace)
+        let notes: LocalMetadata = notes(on: project.identity.namespace)
         (project.typedDirectory, project.isEjected) = (notes.typedDirectory, notes.isEjected)
         return project
     }
 
     private func notesFile(_ namespace: String) -> String { paths.projectIdentityFile(namespace) + ".json" }
 
-    package func notes(on namespace: String) -> LocalNotes {
+    package func notes(on namespace: String) -> LocalMetadata {
         let json: JSON = FileBytes.read(notesFile(namespace)).flatMap { JSON(parsing: $0) } ?? .null
-        var notes = LocalNotes(
+        var notes = LocalMetadata(
             typedDirectory: json["directory"].text, isEjected: json["ejected"].bool == true)
         for volume in json["volumes"].list {
             notes.volumeNames[volume["mesh"].text ?? ""] = volume["docker"].text
@@ -132,7 +132,7 @@ package struct KnownProjects {
 
     /// Stores the project's identity and local metadata. Unchanged files aren't rewritten, so that a command gets as far as
     /// possible on a full disk.
-    package func record(_ identity: ProjectIdentity, _ notes: LocalNotes) throws(CommandError) {
+    package func record(_ identity: ProjectIdentity, _ notes: LocalMetadata) throws(CommandError) {
         let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
             .object(["mesh": .text($0.key), "docker": .text($0.value)])
         }

@@ -32,16 +32,17 @@ package struct ProjectNames {
     package init?(_ paths: MeshPaths) throws {
         self.paths = paths
         let options = ComposeSelection()
-        let files: [String] = ((try? ComposeDirectory.named([], nil)) ?? []).map(TypedPath.whole)
+        let files: [String] = ((try? ComposeDirectory.filesToApply([], nil)) ?? []).map(LogicalPath.absolute)
         guard !files.isEmpty else {
-            guard let name = ComposeEnvironment.ofCommand(options)["COMPOSE_PROJECT_NAME"], !name.isEmpty
+            guard let name = ComposeEnvironment.commandVariables(options)["COMPOSE_PROJECT_NAME"],
+                !name.isEmpty
             else {
                 return nil
             }
             identity = try KnownProjects(paths).project(for: ProjectChoice(writtenName: name)).identity
             return
         }
-        let found = try ComposeDirectory(files, options, isSearched: true).identified(options, paths) {
+        let found = try ComposeDirectory(files, options, isSearched: true).identifyProject(options, paths) {
             ProjectNames.name(of: $0, ProjectNames.context(of: $0, followsVariables: $1), paths)
         }
         let directory: ComposeDirectory = found.files
@@ -52,20 +53,20 @@ package struct ProjectNames {
         if let project = try? ComposeProject(directory.files, directory: directory.directory, context),
             let entries = project.root["services"]?.entries, !entries.isEmpty
         {
-            services = Set(entries.map { ProgramName.label($0.key) })
+            services = Set(entries.map { ProgramName.sanitized($0.key) })
             volumes = Set(project.namedVolumes.map(\.meshName))
             binds = (project.directory, project.writableBinds)
             return
         }
         let keys: [String] = ProjectNames.lines(of: directory).flatMap(ProjectNames.keys)
-        (services, volumes) = (Set(keys.map { ProgramName.label($0) }), Set(keys))
+        (services, volumes) = (Set(keys.map { ProgramName.sanitized($0) }), Set(keys))
     }
 
     /// Returns `NAMESPACE/NAME` if `text` is the unqualified name of one of the project's services or instances, otherwise nil.
     package func workload(called text: String) -> String? {
         guard !text.isEmpty, !text.contains(where: "/*?".contains) else { return nil }
         let bare: String = InstanceName(text).workload
-        let label: String = ProgramName.label(bare)
+        let label: String = ProgramName.sanitized(bare)
         guard let services else {
             return bare == namespace || FileStatus(text) != nil || !WorkloadName.isDNSLabel(bare)
                 ? nil : "\(namespace)/\(text)"
@@ -92,7 +93,7 @@ package struct ProjectNames {
     /// Returns the name of the volume that a writable bind mount will use once the project is applied. Returns nil for other
     /// paths, and for nested bind mounts.
     package func volume(ofBind text: String) -> String? {
-        let path: String = MountRoles.whole(TypedPath.whole(text), in: "/")
+        let path: String = MountRoles.absolutePath(LogicalPath.absolute(text), in: "/")
         guard binds.paths.contains(path),
             !binds.paths.contains(where: { $0 != path && path.isWithin(path: $0) })
         else { return nil }
@@ -108,7 +109,7 @@ package struct ProjectNames {
 
     private static func isEncrypted(_ value: String) -> Bool { value.hasPrefix("ENC[") }
 
-    private static func text(_ path: String) -> String? {
+    private static func readText(_ path: String) -> String? {
         guard FileStatus(path)?.isDirectory == false,
             let bytes = FileBytes.read(path, limit: Limits.composeFileBytesMaximum)
         else { return nil }
@@ -117,16 +118,16 @@ package struct ProjectNames {
     }
 
     private static func lines(of directory: ComposeDirectory) -> [Substring] {
-        directory.files.compactMap(text).flatMap { $0.split(whereSeparator: \.isNewline) }
+        directory.files.compactMap(readText).flatMap { $0.split(whereSeparator: \.isNewline) }
     }
 
     private static func context(of directory: ComposeDirectory, followsVariables: Bool)
         -> ComposeProject.ReaderContext
     {
         let environment: ComposeEnvironment? = try? directory.environment(
-            ComposeSelection(), followsVariables: followsVariables, read: { text($0) })
+            ComposeSelection(), followsVariables: followsVariables, read: { readText($0) })
         let variables: [String: String] =
-            (try? environment?.variables(read: { text($0) })) ?? environment?.shell
+            (try? environment?.variables(read: { readText($0) })) ?? environment?.shell
             ?? ProcessEnvironment.environment()
         return ComposeProject.ReaderContext(
             variables: variables, home: variables["HOME"] ?? "/",
@@ -134,10 +135,10 @@ package struct ProjectNames {
                 let key: String = "\(source.path) \(source.directory)"
                 if let trees = inputs.trees[key] { return trees }
                 let trees: [ComposeValue] = try ComposeDocument.read(
-                    Array((text(source.path) ?? "").utf8), source)
+                    Array((readText(source.path) ?? "").utf8), source)
                 inputs.trees[key] = trees
                 return trees
-            }, read: { text($0) })
+            }, read: { readText($0) })
     }
 
     /// Returns the project's name, or a guess if the compose files can't be parsed.

@@ -64,7 +64,7 @@ package struct ProjectOutline {
         }
         let declared = Set(project.namedVolumes.map(\.meshName))
         for entry in project.root["services"]?.entries ?? [] {
-            let label: String = ProgramName.label(entry.key)
+            let label: String = ProgramName.sanitized(entry.key)
             guard
                 let workload = applied[entry.key]?.spec.workload
                     ?? (try? WorkloadName(namespace: namespace, name: label))
@@ -72,7 +72,7 @@ package struct ProjectOutline {
             var service = Service(
                 name: entry.key, workload: workload, program: workload.name == label ? nil : label)
             (service.isActive, service.containerName) = (
-                project.isChosen(entry), entry.value["container_name"]?.text
+                project.isEnabled(entry), entry.value["container_name"]?.text
             )
             service.isAttached = entry.value["attach"]?.text != "false"
             if let labels = entry.value["labels"] {
@@ -118,17 +118,19 @@ package struct ProjectOutline {
     }
 
     /// Adds the workloads that were applied as services of this project but aren't in its compose files.
-    package mutating func addExisting(_ specs: [WorkloadName: WorkloadSpec]) {
+    package mutating func addDeployedServices(_ specs: [WorkloadName: WorkloadSpec]) {
         let known = Set(services.map(\.workload))
         for (name, spec) in specs.sorted(by: { $0.key < $1.key })
         where name.namespace == namespace && !known.contains(name)
-            && (spec.isOfCompose || spec.source == source)
+            && (spec.isFromCompose || spec.source == source)
         {
             // Recover the service's original spelling from its network aliases, because workload names have no capitals or underscores.
-            let written: String? = spec.networks.first?.aliases.first { ProgramName.label($0) == name.name }
+            let written: String? = spec.networks.first?.aliases.first {
+                ProgramName.sanitized($0) == name.name
+            }
             let earlier = ComposeOrigin.Service(name: written ?? name.name, containerName: nil)
             for applied in spec.composeOrigin?.services ?? [earlier] {
-                let label: String = ProgramName.label(applied.name)
+                let label: String = ProgramName.sanitized(applied.name)
                 var service = Service(
                     name: applied.name, workload: name, program: label == name.name ? nil : label)
                 (service.isActive, service.isOrphan) = (isChosenByName, source != nil)
@@ -146,7 +148,7 @@ package struct ProjectOutline {
     // MARK: Selecting services
 
     /// The named services, or the active ones if no name is given. A name may be `NAMESPACE/NAME`.
-    package func selected(_ names: [String]) throws(CommandError) -> [Service] {
+    package func selectedServices(_ names: [String]) throws(CommandError) -> [Service] {
         guard !names.isEmpty else { return services.filter(\.isActive) }
         return try names.map { (name) throws(CommandError) in
             guard let service = service(called: name) else {
@@ -163,24 +165,28 @@ package struct ProjectOutline {
     /// knows the project's services.
     package func service(called name: String) -> Service? {
         let found: Service? = services.first {
-            !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.label($0.name))"].contains(name)
+            !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.sanitized($0.name))"].contains(name)
         }
         guard found == nil, isChosenByName else { return found }
-        return (try? WorkloadName(namespace: namespace, name: ProgramName.label(name))).map {
+        return (try? WorkloadName(namespace: namespace, name: ProgramName.sanitized(name))).map {
             Service(name: name, workload: $0)
         }
     }
 
-    package func withNeeds(_ chosen: [Service]) -> [Service] {
-        closure(of: chosen) { found, other in found.needs.contains(other.workload) }
+    package func withDependencies(_ chosen: [Service]) -> [Service] {
+        transitiveClosure(of: chosen) { found, other in found.needs.contains(other.workload) }
     }
 
     /// Returns `chosen` plus the active services that must restart when those restart.
-    package func withFollowers(_ chosen: [Service]) -> [Service] {
-        closure(of: chosen) { found, other in other.isActive && other.follows.contains(found.workload) }
+    package func withRestartDependents(_ chosen: [Service]) -> [Service] {
+        transitiveClosure(of: chosen) { found, other in
+            other.isActive && other.follows.contains(found.workload)
+        }
     }
 
-    private func closure(of chosen: [Service], includes: (_ found: Service, _ other: Service) -> Bool)
+    private func transitiveClosure(
+        of chosen: [Service], includes: (_ found: Service, _ other: Service) -> Bool
+    )
         -> [Service]
     {
         var (all, names, index): ([Service], Set<String>, Int) = (chosen, Set(chosen.map(\.name)), 0)
@@ -209,9 +215,9 @@ extension [ProjectOutline.Service] {
 
 extension WorkloadSpec {
     /// Whether the spec came from a compose file. The source file's name is checked too, because earlier releases recorded no networks.
-    package var isOfCompose: Bool {
+    package var isFromCompose: Bool {
         composeOrigin != nil || !networks.isEmpty
-            || ComposeDirectory.isNamed(String(source.split(separator: "/").last ?? ""))
+            || ComposeDirectory.isDefaultFileName(String(source.split(separator: "/").last ?? ""))
     }
 }
 

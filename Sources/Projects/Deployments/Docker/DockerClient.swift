@@ -31,7 +31,7 @@ package struct DockerClient {
     /// Creates a client, and throws if the docker engine doesn't respond.
     package init(_ line: String) throws(CommandError) {
         try self.init(unchecked: line)
-        let run = try ToolRun.run(command + ["version"], hasStalled: DockerClient.timeout())
+        let run = try ToolRun.run(command + ["version"], hasStalled: DockerClient.makeTimeoutCheck())
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
@@ -41,22 +41,24 @@ package struct DockerClient {
     }
 
     /// Returns a closure that reports whether a request to the engine has timed out. The default leaves time to type a sudo password.
-    private static func timeout(seconds: Int = 60) -> () -> Bool {
+    private static func makeTimeoutCheck(seconds: Int = 60) -> () -> Bool {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1_000
         return { MonotonicTime.millisecondsExcludingSuspend() > deadline }
     }
 
     /// Returns the output of `docker image inspect`: JSON null if the engine lacks the image or isn't running, and nil on a timeout.
-    package func image(_ name: String) throws(CommandError) -> JSON? {
-        let isLate: () -> Bool = DockerClient.timeout(seconds: 10)
+    package func inspectImage(_ name: String) throws(CommandError) -> JSON? {
+        let isLate: () -> Bool = DockerClient.makeTimeoutCheck(seconds: 10)
         let run = try ToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
         guard run.hasSucceeded else { return isLate() ? nil : .null }
         return JSON(parsing: run.output)?.list.first ?? .null
     }
 
     /// Returns the output lines of a docker command, or nil if the command fails or times out.
-    package func lists(_ words: [String]) -> [String]? {
-        guard let run = try? ToolRun.run(command + words, hasStalled: DockerClient.timeout(seconds: 10)),
+    package func outputLines(_ words: [String]) -> [String]? {
+        guard
+            let run = try? ToolRun.run(
+                command + words, hasStalled: DockerClient.makeTimeoutCheck(seconds: 10)),
             run.hasSucceeded
         else { return nil }
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
@@ -75,9 +77,9 @@ package struct DockerClient {
     }
 
     /// Runs docker with another program's output piped to its standard input. Throws if either program fails.
-    func feed(_ words: [String], from source: Source) throws(CommandError) {
+    func pipeInput(_ words: [String], from source: Source) throws(CommandError) {
         let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
-            try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.pass(output, to: $0) })
+            try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
         }
         let read: ToolRun
         switch source {
@@ -94,7 +96,7 @@ package struct DockerClient {
 
     /// Runs docker with its output going to a descriptor.
     package func write(_ words: [String], to descriptor: Int32) throws(CommandError) {
-        try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.pass($0, to: descriptor) })
+        try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) })
     }
 
     /// Runs docker, and returns the SHA-256 of its output. The output also goes to the descriptor, if there is one.
@@ -141,7 +143,7 @@ package struct DockerClient {
     }
 
     /// Copies bytes from `output` to `input` until either side closes. The programs' exit codes report any failure.
-    private static func pass(_ output: Int32, to input: Int32) {
+    private static func copyBytes(_ output: Int32, to input: Int32) {
         read(output) { FileBytes.write($0, to: input) }
     }
 

@@ -19,7 +19,7 @@ package struct DockerImage {
     }
 
     /// Returns the stored image, fetching it from another host if this host lacks it. Returns nil if no host has the image.
-    package func stored(in paths: MeshPaths) -> StoredImage? {
+    package func storedImage(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }
         if let image = store.image(name, digest: digest) { return image }
@@ -59,9 +59,9 @@ package struct DockerImage {
         ])
         try FileContent.write(Array("[\(manifest)]".utf8), to: scratch + "/manifest.json")
         try FileContent.write(
-            Array("\(DockerImage.completed(document.configuration, image))".utf8),
+            Array("\(DockerImage.addingDockerFields(document.configuration, image))".utf8),
             to: scratch + "/config.json")
-        try docker.feed(
+        try docker.pipeInput(
             ["load", "--quiet"],
             from: .files(
                 [
@@ -73,7 +73,7 @@ package struct DockerImage {
 
     /// Returns the image configuration plus the fields specific to docker's format: the health check, and the list of volumes
     /// that Compose 1 reads.
-    private static func completed(_ configuration: JSON, _ image: StoredImage) -> JSON {
+    private static func addingDockerFields(_ configuration: JSON, _ image: StoredImage) -> JSON {
         var config = configuration["config"]
         if let check = image.healthCheck, case .command(let words) = check.test {
             func time(_ duration: MonotonicTime.Duration) -> JSON {

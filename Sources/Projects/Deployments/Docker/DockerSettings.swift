@@ -79,8 +79,8 @@ package struct DockerSettings {
     /// Throws if a docker setting would make docker choose different images than mesh does.
     ///
     /// - Parameter architecture: the CPU architecture of the machine that runs the command, or nil if that machine is remote.
-    package func refuseImageSettings(architecture: String?) throws(CommandError) {
-        if let text = variables["DOCKER_CONTENT_TRUST"], ComposeEnvironment.flag(text) != false {
+    package func validateImageSettings(architecture: String?) throws(CommandError) {
+        if let text = variables["DOCKER_CONTENT_TRUST"], ComposeEnvironment.parseBool(text) != false {
             throw CommandError(
                 "DOCKER_CONTENT_TRUST is set, but mesh doesn't verify Notary's signatures; nothing was changed",
                 fix: "name the images by their digests, and unset the variable")

@@ -69,7 +69,7 @@ package struct DockerVolumes {
 
     /// Throws if a container would keep docker from using the copy or from releasing the existing volume, or if the volume to be
     /// replaced has a driver or options.
-    package func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
+    package func checkForConflicts(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         var users = isReplaced ? try containers("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containers(of: mount) }
         let own = try containers("label=\(ownLabel)") + containers(placeholderFilter)
@@ -92,7 +92,7 @@ package struct DockerVolumes {
 
     package func copy(_ volume: EjectedVolume) throws(CommandError) {
         let labels = volume.key.map { ["project=\(project)", "volume=\($0)"] } ?? []
-        try fill(
+        try createAndPopulate(
             volume.name,
             labels: labels.map { DockerVolumes.composeLabel + $0 } + [try contentLabel(of: volume)],
             from: .files([
@@ -103,8 +103,9 @@ package struct DockerVolumes {
 
     /// Renames a docker volume, by copying its files to the new volume `other` and removing the original.
     package func setAside(_ name: String, as other: String) throws(CommandError) {
-        try fill(
-            other, labels: [], from: .docker(["cp", try holder(of: name, labels: []) + ":/volume", "-"]))
+        try createAndPopulate(
+            other, labels: [],
+            from: .docker(["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]))
         try remove(name)
     }
 
@@ -115,7 +116,8 @@ package struct DockerVolumes {
         try docker.run(["volume", "rm", name])
     }
 
-    private func fill(_ name: String, labels: [String], from source: DockerClient.Source) throws(CommandError)
+    private func createAndPopulate(_ name: String, labels: [String], from source: DockerClient.Source)
+        throws(CommandError)
     {
         guard try !volumes().contains(name) else {
             throw CommandError(
@@ -123,16 +125,17 @@ package struct DockerVolumes {
         }
         try docker.run(["volume", "create", "--label", ownLabel, DockerVolumes.unfinished + name])
         // Unpack at the container's root, because anywhere else docker would reject symbolic links that point upwards.
-        try docker.feed(["cp", "-", try holder(of: name, labels: labels) + ":/"], from: source)
+        try docker.pipeInput(
+            ["cp", "-", try createMountContainer(of: name, labels: labels) + ":/"], from: source)
         try docker.run(["volume", "rm", DockerVolumes.unfinished + name])
-        try clean()
+        try removeTemporaries()
     }
 
     /// Creates a container that never runs and that mounts the volume at `/volume`, and returns its id. The volume is created if
     /// it doesn't exist.
-    private func holder(of name: String, labels: [String]) throws(CommandError) -> String {
+    private func createMountContainer(of name: String, labels: [String]) throws(CommandError) -> String {
         if try docker.run(["images", "--quiet", DockerVolumes.emptyImage]).isEmpty {
-            try docker.feed(
+            try docker.pipeInput(
                 ["import", "-", DockerVolumes.emptyImage], from: .files(["--files-from", "/dev/null"]))
         }
         let mount = DockerVolumes.mount(name, at: "/volume") + labels.map { ",volume-label=\($0)" }.joined()
@@ -145,7 +148,7 @@ package struct DockerVolumes {
     }
 
     /// Removes the temporary containers and partial copies left by this run, or by an earlier run that was killed.
-    package func clean() throws(CommandError) {
+    package func removeTemporaries() throws(CommandError) {
         for container in try containers("label=\(ownLabel)") { try docker.run(["rm", container]) }
         for mark in try volumes(labelled: ownLabel) where mark.hasPrefix(DockerVolumes.unfinished) {
             try docker.run([
@@ -160,7 +163,7 @@ package struct DockerVolumes {
     // MARK: Copying to mesh
 
     /// Throws if a running container that isn't in `own` uses the volume, because a copy of changing files would be inconsistent.
-    package func refuseWriters(to name: String, besides own: [String]) throws(CommandError) {
+    package func requireNoOtherUsers(to name: String, besides own: [String]) throws(CommandError) {
         let running: [String] = try docker.run([
             "ps", "--no-trunc", "--format", "{{.ID}} {{.Names}}", "--filter", "volume=\(name)",
         ])
@@ -198,7 +201,7 @@ package struct DockerVolumes {
         // The leading dot prevents a collision, because no volume name starts with one.
         let draft = "\(home)/.\(volume.name).coming"
         defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
-        let source: [String] = ["cp", try holder(of: name, labels: []) + ":/volume", "-"]
+        let source: [String] = ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]
         var read: Result<String, CommandError> = .success("")
         let run: ToolRun = try UserNamespaceRun.unpack(
             DockerVolumes.unpacking, [draft], into: home,
@@ -217,17 +220,17 @@ package struct DockerVolumes {
 
     /// The digest of a volume's files with their names, owners, modes and times, as `copy` returns it.
     package func digest(of name: String) throws(CommandError) -> String {
-        defer { try? clean() }
-        return try docker.digest(of: ["cp", try holder(of: name, labels: []) + ":/volume", "-"])
+        defer { try? removeTemporaries() }
+        return try docker.digest(of: ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"])
     }
 
     /// Returns the ids of the containers that mount the volume, whether running or stopped.
-    package func users(of name: String) throws(CommandError) -> [String] {
+    package func containerIDs(of name: String) throws(CommandError) -> [String] {
         try docker.run(["ps", "--all", "--quiet", "--no-trunc", "--filter", "volume=\(name)"])
     }
 
     /// Returns the directories outside a container's mounts that appear to hold its data.
-    package func ownData(of container: ComposeContainer) throws(CommandError) -> [String] {
+    package func dataOutsideMounts(of container: ComposeContainer) throws(CommandError) -> [String] {
         let changed: [String] = try docker.run(["diff", container.id]).filter { !$0.hasPrefix("D") }.map {
             String($0.dropFirst(2))
         }

@@ -66,7 +66,7 @@ package struct EjectedProject {
             try domain?.waitUntilSynced()
             groups = try domain?.groups() ?? []
             for hosts in [DomainHosts(own: runner)] + [domain].compactMap({ $0 }) {
-                try addWork(hosts, compose)
+                try addWorkloads(hosts, compose)
             }
         }
         for volume in plan.project.namedVolumes {
@@ -78,20 +78,20 @@ package struct EjectedProject {
             let id = workload.configuration.workload
             let others = claims.filter { $0.assignments.keys.contains { $0.workload == id } }.map(\.host)
             for service in workload.services {
-                noteLosses(
+                noteUntransferredItems(
                     of: service, runningOn: others,
                     besides: redirectedMounts(of: service, in: workload).map(\.target))
                 try addBinds(of: service, in: workload)
                 try addStaleBinds(of: service)
                 guard let image = addImage(of: service, in: id) else { continue }
-                try addUnnamedVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
+                try addAnonymousVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
             }
         }
     }
 
-    private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
+    private mutating func addWorkloads(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
         // Include services of unselected profiles, and services that have been removed from the compose file.
-        let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
+        let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.sanitized($0.key) }
         let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works.filter {
             $0.workload.namespace == plan.namespace
                 && ($0.source == compose.source || known.contains($0.workload.name))
@@ -121,8 +121,8 @@ package struct EjectedProject {
             title: title, directory: paths.volumeDirectory(meshName, of: plan.namespace), name: name,
             key: key,
             unnamed: unnamed)
-        if let group = distantGroup(of: title) {
-            guard try mayGather(title, group) else { return }
+        if let group = remoteGroup(of: title) {
+            guard try shouldMoveHere(title, group) else { return }
             volume.move = group
         } else if FileStatus(volume.directory) == nil {
             if !isLocal,
@@ -138,13 +138,13 @@ package struct EjectedProject {
         volumes.append(volume)
     }
 
-    private func distantGroup(of title: String) -> VolumeGroup? {
+    private func remoteGroup(of title: String) -> VolumeGroup? {
         groups.first { $0.volumes.contains(title) && $0.home != ImageHost.ownName(paths) }
     }
 
     /// Returns whether the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
     /// impossible.
-    private mutating func mayGather(_ title: String, _ group: VolumeGroup) throws -> Bool {
+    private mutating func shouldMoveHere(_ title: String, _ group: VolumeGroup) throws -> Bool {
         guard let domain, !isLocal else {
             notes.append("\(title) stays on \(group.home)")
             return false
@@ -155,7 +155,7 @@ package struct EjectedProject {
         guard group.copyCandidates(among: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
-                    + (try group.objection(to: hostStatus, domain)),
+                    + (try group.ineligibilityReason(to: hostStatus, domain)),
                 fix: "run this command on \(group.home), or on both hosts with --local")
         }
         return true
@@ -200,7 +200,7 @@ package struct EjectedProject {
                 path.hasSuffix(mount.subpath),
                 !binds.contains(where: { $0.volume.qualifiedName == volume.qualifiedName })
             else { continue }
-            let group: VolumeGroup? = distantGroup(of: volume.qualifiedName)
+            let group: VolumeGroup? = remoteGroup(of: volume.qualifiedName)
             let root = String(path.dropLast(mount.subpath.count))
             if group == nil, let used = volume.linkTarget, FileStatus(used) != nil,
                 FilePath.resolved(used) != FilePath.resolved(root)
@@ -212,14 +212,14 @@ package struct EjectedProject {
                 )
             }
             guard
-                try group.map({ try mayGather(volume.qualifiedName, $0) })
+                try group.map({ try shouldMoveHere(volume.qualifiedName, $0) })
                     ?? (FileStatus(volume.directory, followsLink: false)?.isLink == false)
             else { continue }
             binds.append((volume, root, group))
         }
     }
 
-    private mutating func addUnnamedVolumes(
+    private mutating func addAnonymousVolumes(
         of service: ComposeWorkload, in workload: ComposeWorkload, _ image: DockerImage, isElsewhere: Bool
     ) throws {
         let owner = service.configuration.workload
@@ -302,7 +302,7 @@ package struct EjectedProject {
 
     // MARK: Notes on what is not transferred
 
-    private mutating func noteLosses(
+    private mutating func noteUntransferredItems(
         of service: ComposeWorkload, runningOn others: [String], besides moved: [String]
     ) {
         let keys = plan.project.root["services"]?[service.service]?["x-mesh"]?.entries.map(\.key) ?? []

@@ -13,16 +13,16 @@ package enum RealDocker {
     package static var areLinksOff: Bool { ProcessEnvironment.environment()[linksVariable] == "off" }
 
     /// The first program of that name on the `PATH` that isn't mesh.
-    package static func program(_ name: String) -> String? { onPath(name).first { !isMesh($0) } }
+    package static func program(_ name: String) -> String? { findAllOnPath(name).first { !isMesh($0) } }
 
     package static var composePlugin: String? { plugins.first { !isMesh($0) } }
 
     /// Whether `docker compose` resolves to mesh through a symbolic link.
     package static var isComposeLinked: Bool {
-        [onPath("docker").first, plugins.first].contains { $0.map(isMesh) == true }
+        [findAllOnPath("docker").first, plugins.first].contains { $0.map(isMesh) == true }
     }
 
-    private static func onPath(_ name: String) -> [String] {
+    private static func findAllOnPath(_ name: String) -> [String] {
         let path: String = ProcessEnvironment.environment()["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
         return path.split(separator: ":").compactMap {
             ProgramSearch.find(name, directory: ".", searchPath: String($0))

@@ -10,19 +10,19 @@ import Workloads
 
 extension ChangePlan {
     /// The plan's preview, with one line per applied workload. The JSON form also lists the operations, without their secrets.
-    package var preview: ManagedOutcomes {
-        var outcomes = ManagedOutcomes()
+    package var preview: WorkloadOutcomes {
+        var outcomes = WorkloadOutcomes()
         for case .awaitState(let state) in flattened {
             if let line = state.preview { outcomes.add(state.name, OutcomeText(line)) }
         }
-        outcomes.operations = flattened.flatMap(\.rows)
+        outcomes.operations = flattened.flatMap(\.jsonRows)
         return outcomes
     }
 
     /// The output of `--dry-run`: one line per operation that changes something.
-    package var changes: String {
+    package var dryRunText: String {
         let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data", "end-runs"]
-        return flattened.flatMap(\.rows).flatMap { row -> [String] in
+        return flattened.flatMap(\.jsonRows).flatMap { row -> [String] in
             guard let kind = row["operation"].text, kinds.contains(kind) else { return [] }
             return row["subjects"].list.compactMap(\.text).map {
                 Table.sanitized("dry run: \(kind) \($0)") + "\n"
@@ -32,7 +32,7 @@ extension ChangePlan {
 }
 
 extension PlannedOperation {
-    fileprivate var rows: [JSON] {
+    fileprivate var jsonRows: [JSON] {
         func row(
             _ kind: String, _ subjects: [some CustomStringConvertible] = [String](), cause: String? = nil
         ) -> JSON {

@@ -18,7 +18,7 @@ extension DomainHosts {
     private static let meetingMilliseconds: Int = 3_000
 
     /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
-    func knowsDomain() throws(CommandError) -> Bool {
+    func hasCompleteDomainView() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
             let all: [Host] = try allHosts()
@@ -32,11 +32,11 @@ extension DomainHosts {
     }
 
     /// Returns the workload names in use in the domain that this host has just joined, or nil if they can't be determined yet.
-    package static func takenNames(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
+    package static func workloadNamesInUse(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
         guard let hosts = try DomainHosts(runner) else { return [] }
         try hosts.waitUntilSynced()
         try hosts.waitForNewHosts()
-        guard try hosts.knowsDomain() else { return nil }
+        guard try hosts.hasCompleteDomainView() else { return nil }
         // Include the hosts' assignments, because a host status may arrive before the deployment orders do.
         let assigned: [WorkloadName] = try hosts.allHosts().flatMap {
             $0.hostStatus.assignments.keys.map(\.workload)
@@ -67,7 +67,8 @@ extension PathOwners {
         for host in try domain.allHosts() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
             guard host.isAlive, host.hostStatus.details.lineages != nil,
-                let found = PathOwners.answer(of: name, about: asked, until: deadline, domain.runner.paths)
+                let found = PathOwners.queryPaths(
+                    of: name, about: asked, until: deadline, domain.runner.paths)
             else {
                 hasUnknown = true
                 continue
@@ -78,7 +79,7 @@ extension PathOwners {
         }
     }
 
-    private static func answer(
+    private static func queryPaths(
         of host: String, about asked: [String], until deadline: Int, _ paths: MeshPaths
     )
         -> [UInt8]?

@@ -17,10 +17,12 @@ package struct EditAdvice {
         (self.bind, self.mount, self.here) = (bind, mount, here)
     }
 
-    private var command: String { "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))" }
+    private var editsCommand: String {
+        "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))"
+    }
 
     /// The command that moves the data back to the user's directory, or nil if that directory is in another checkout.
-    private var moveBack: String? {
+    private var moveBackCommand: String? {
         guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil
         }
@@ -28,7 +30,7 @@ package struct EditAdvice {
     }
 
     /// A file's path inside the container.
-    private func inside(_ file: String) -> String {
+    private func containerPath(_ file: String) -> String {
         guard let mount else { return file }
         let inner: String = file.isEmpty ? "" : "/" + file
         return mount.target + (inner.hasPrefix(mount.subpath) ? inner.dropFirst(mount.subpath.count) : "")
@@ -46,7 +48,7 @@ package struct EditAdvice {
             }
     }
 
-    package func refusal(of edits: RelocatedBindMount.Edits) -> CommandError {
+    package func error(of edits: RelocatedBindMount.Edits) -> CommandError {
         let (what, fix): (String, String) = problem(with: edits)
         return CommandError(what + "; nothing was changed", fix: fix)
     }
@@ -56,35 +58,36 @@ package struct EditAdvice {
         guard edits.obstacle.isEmpty else {
             return (
                 "the edits of \(bind.paths(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
-                "fix the cause (see mesh ps)" + (moveBack.map { ", or move the data back: \($0)" } ?? "")
+                "fix the cause (see mesh ps)"
+                    + (moveBackCommand.map { ", or move the data back: \($0)" } ?? "")
             )
         }
         if edits.isFirst, !edits.conflicts.isEmpty {
             return (
                 "\(bind.paths(of: edits.conflicts + edits.databases + edits.openFiles)) differs from the files of "
                     + "\(bind.service), and this host has delivered no edits from that directory before",
-                "list the files with \(command), then add --deliver to replace the service's, or --discard to keep them"
+                "list the files with \(editsCommand), then add --deliver to replace the service's, or --discard to keep them"
             )
         }
         if !edits.reverted.isEmpty, edits.openFiles.isEmpty {
             return (
                 "\(bind.paths(of: edits.reverted)) was delivered, but \(bind.service) has an earlier version again, as "
                     + "after a restore or a failover",
-                "deliver your version again with \(command) --deliver, or keep the service's with --discard"
+                "deliver your version again with \(editsCommand) --deliver, or keep the service's with --discard"
             )
         }
         if !edits.databases.isEmpty {
             let client: String =
                 sqliteFile(among: edits.databases).map {
-                    "sqlite3 \(ShellWord.quoted(inside($0))) 'STATEMENT'"
+                    "sqlite3 \(ShellWord.quoted(containerPath($0))) 'STATEMENT'"
                 }
                 ?? "and the database's client"
             return (
                 "\(bind.paths(of: edits.databases)) is an outdated copy of a database, and delivering it would lose "
                     + "the writes of \(bind.service)",
-                "drop the edit with \(command) --discard; then run your statement against the live data, for example "
+                "drop the edit with \(editsCommand) --discard; then run your statement against the live data, for example "
                     + "with mesh exec \(bind.workload) \(client)"
-                    + (moveBack.map { ", or on this host after \($0)" } ?? "")
+                    + (moveBackCommand.map { ", or on this host after \($0)" } ?? "")
             )
         }
         if !edits.openFiles.isEmpty {
@@ -92,15 +95,15 @@ package struct EditAdvice {
                 "\(bind.paths(of: edits.openFiles)) changed here, but \(bind.service) has its own version open for "
                     + "writing, mapped or mounted",
                 "run mesh stop \(bind.workload), and repeat this command; or make the change with mesh exec, and drop "
-                    + "the edit with \(command) --discard"
+                    + "the edit with \(editsCommand) --discard"
             )
         }
         let file: String = edits.conflicts.first ?? ""
         let place: String = bind.home.isEmpty ? "" : " on \(bind.home)"
         return (
-            "\(bind.paths(of: edits.conflicts)) changed here, and \(bind.workload):\(inside(file)) changed\(place) too, "
+            "\(bind.paths(of: edits.conflicts)) changed here, and \(bind.workload):\(containerPath(file)) changed\(place) too, "
                 + "by the service or from another checkout",
-            "keep your version with \(command) --deliver, or the service's with --discard; mesh cp copies either one"
+            "keep your version with \(editsCommand) --deliver, or the service's with --discard; mesh cp copies either one"
         )
     }
 }

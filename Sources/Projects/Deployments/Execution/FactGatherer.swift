@@ -45,9 +45,9 @@ struct FactGatherer {
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try awaitDomain(for: intent, isInvited: invited != nil)
         var facts = DomainFacts(
-            own: try runner.map { try scope(DomainHosts(own: $0)) }
+            own: try runner.map { try scopeFacts(DomainHosts(own: $0)) }
                 ?? .empty(on: ImageHost.ownName(paths) ?? ""),
-            domain: try domain.map(scope), now: WallTime.current(),
+            domain: try domain.map(scopeFacts), now: WallTime.current(),
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
@@ -80,7 +80,7 @@ struct FactGatherer {
             }
         case .run(let run):
             let name: WorkloadName = run.workload.spec.workload
-            guard run.followsData, domain.mayOperate(name),
+            guard run.mustRunOnDataHost, domain.mayOperate(name),
                 StoredOrders.order(PlacementOrder.key(of: name), .host, in: paths)?.spec == nil
             else { return }
             try domain.waitUntilSynced()
@@ -90,7 +90,7 @@ struct FactGatherer {
         }
     }
 
-    private func scope(_ hosts: DomainHosts) throws -> ScopeFacts {
+    private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
         let view: VolumeView = try hosts.volumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
@@ -99,7 +99,7 @@ struct FactGatherer {
         return ScopeFacts(hosts.scope, view, orders: orders)
     }
 
-    private func holds(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeHold] {
+    private func volumeHolds(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeHold] {
         guard let group = try hosts.group(of: name) else { return [] }
         let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
         return try group.volumes.compactMap { try BlockedVolume(among: [$0], home: group.home, hosts) }.map {
@@ -121,7 +121,7 @@ struct FactGatherer {
         case .marks(let path): return .marks(DirectoryMark.all(of: path, paths))
         case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
         case .holds(let name, let scope):
-            return .holds(try hosts(of: scope).map { try holds(of: name, $0) } ?? [])
+            return .holds(try hosts(of: scope).map { try volumeHolds(of: name, $0) } ?? [])
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
         case .file(let path, let confinement):
@@ -134,7 +134,7 @@ struct FactGatherer {
         case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
         case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
         case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)
-        case .archive(let path): return .archive(try pack(path))
+        case .archive(let path): return .archive(try archiveDirectory(path))
         case .realPath(let path): return .text(FilePath.resolved(path))
         case .backupKey(let id, let volume):
             var settings = BackupSettings()
@@ -149,8 +149,8 @@ struct FactGatherer {
                 (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
         case .hasImage(let name, let digest):
             return .flag(ImageStore(paths: paths).image(name, digest: digest) != nil)
-        case .lasts(let name, let scope): return .flag(try lasts(name, in: scope))
-        case .knowsDomain: return .flag(try domain?.knowsDomain() ?? true)
+        case .lasts(let name, let scope): return .flag(try keepsRunning(name, in: scope))
+        case .knowsDomain: return .flag(try domain?.hasCompleteDomainView() ?? true)
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
         case .addressBook: return .addressBook(AddressBook(paths))
@@ -177,7 +177,7 @@ struct FactGatherer {
             ? .emptyDirectory : .filled
     }
 
-    private mutating func pack(_ path: String) throws(CommandError) -> DirectoryArchive? {
+    private mutating func archiveDirectory(_ path: String) throws(CommandError) -> DirectoryArchive? {
         guard FileStatus(location(of: path)) != nil else { return nil }
         let archive: FileArchive
         do { archive = try FileArchive(directory: location(of: path)) } catch {
@@ -192,7 +192,7 @@ struct FactGatherer {
 
     /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
     /// new runner.
-    private func lasts(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
+    private func keepsRunning(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in

@@ -12,7 +12,7 @@ import Workloads
 
 package struct GatewayWait {
     /// The state of a published port that isn't open.
-    private enum Port {
+    private enum UnopenedPort {
         /// The gateway hasn't learned of the port yet, or hasn't tried to open it.
         case underWay
         case refused(String, fix: String)
@@ -30,13 +30,13 @@ package struct GatewayWait {
 
     /// Waits for the spec's published ports, and returns nil once they listen on every live host, or else the failure. In a
     /// domain, a port bound to one host's address has to open only on that host.
-    package func failure(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    package func waitForPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
-        if let failure = try failureHere(of: spec) { return failure }
-        return hosts.scope == .domain ? try failureElsewhere(of: spec) : nil
+        if let failure = try waitForLocalPorts(of: spec) { return failure }
+        return hosts.scope == .domain ? try waitForRemotePorts(of: spec) : nil
     }
 
-    private func failureElsewhere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    private func waitForRemotePorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         let own = try hosts.placedWorkloads().host
         var refusedSince: Int?
@@ -74,7 +74,7 @@ package struct GatewayWait {
         return failure
     }
 
-    private func failureHere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    private func waitForLocalPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var refusedSince = begin
         var failure: DomainHosts.Outcome?
@@ -83,7 +83,7 @@ package struct GatewayWait {
             let rows = try hosts.runner.listInstances()
             let now = MonotonicTime.millisecondsExcludingSuspend()
             let gateway = rows.first { $0.workload == .gateway }
-            guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
+            guard let waiting = state(of: spec, in: portsPublished(by: gateway), on: "this host") else {
                 return true
             }
             // The conflict may be temporary, because the workload's previous port relay or instance may still hold the port.
@@ -109,7 +109,7 @@ package struct GatewayWait {
     }
 
     /// Waits until the ports of stopped workloads are free for reuse.
-    package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
+    package func waitUntilPortsClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
@@ -118,12 +118,12 @@ package struct GatewayWait {
                 return true
             }
             return gateway.state != .ending
-                && !published(by: gateway).contains { $0.line.callee.map(names.contains) == true }
+                && !portsPublished(by: gateway).contains { $0.line.callee.map(names.contains) == true }
         }
     }
 
     /// Returns the ports that the gateway sidecar reports, or an empty array if it doesn't respond.
-    private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
+    private func portsPublished(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.send(
@@ -141,11 +141,11 @@ package struct GatewayWait {
     }
 
     /// Returns the state of the spec's first port that isn't open, or nil if all are open.
-    private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
+    private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> UnopenedPort? {
         spec.gatewayPublications.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }
 
-    private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> Port? {
+    private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> UnopenedPort? {
         let what = "port \(line.port) of \(host) can't be published"
         guard let port = ports.first(where: { $0.line.collides(with: line) }) else {
             guard ports.count >= Limits.configurationListMaximum else { return .underWay }

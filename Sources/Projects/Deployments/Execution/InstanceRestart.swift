@@ -9,18 +9,20 @@ import SystemIO
 import Workloads
 
 enum InstanceRestart {
-    static func run(_ slot: Slot, _ runner: RunnerClient, _ outcomes: inout ManagedOutcomes)
+    static func run(_ slot: Slot, _ runner: RunnerClient, _ outcomes: inout WorkloadOutcomes)
         throws(CommandError)
     {
         let name: String = "instance \(slot.number + 1)"
         guard let before = try runner.listInstances().first(where: { $0.slot == slot }),
             before.state != .stopped
         else {
-            return outcomes.fail(slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
+            return outcomes.addFailure(
+                slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
         }
         _ = try runner.ask(.restart(slot))
-        if let trouble = try wait(after: before, runner) {
-            outcomes.fail(slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
+        if let trouble = try waitForRestart(after: before, runner) {
+            outcomes.addFailure(
+                slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
         } else {
             outcomes.add(slot.workload, "\(name) was restarted")
         }
@@ -28,7 +30,8 @@ enum InstanceRestart {
 
     /// Waits for the restart. Returns nil once the new instance is running or has exited successfully, or else a description of
     /// the failure.
-    private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(CommandError)
+    private static func waitForRestart(after before: ManagedWorkload, _ runner: RunnerClient)
+        throws(CommandError)
         -> String?
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)

@@ -37,7 +37,7 @@ extension OneOffRuns {
         }
     }
 
-    static func end(_ runs: [OneOffRun], timeout: MonotonicTime.Duration, _ paths: MeshPaths)
+    static func stop(_ runs: [OneOffRun], timeout: MonotonicTime.Duration, _ paths: MeshPaths)
         throws(CommandError)
     {
         let milliseconds = Int(clamping: timeout.milliseconds)

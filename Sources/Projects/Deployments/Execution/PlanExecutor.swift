@@ -19,7 +19,7 @@ import Volumes
 import Workloads
 
 package struct PlanExecutor {
-    private enum Progress {
+    private enum StepResult {
         case done
         case needsNewPlan
         /// The runner rejected a batch of deployment orders, because another command had changed one of these workloads.
@@ -34,7 +34,7 @@ package struct PlanExecutor {
     /// second.
     private static let statusMilliseconds: Int = 3_000
 
-    package var outcomes = ManagedOutcomes()
+    package var outcomes = WorkloadOutcomes()
     /// The deadline for all waits for services, in `MonotonicTime.millisecondsExcludingSuspend`.
     package var deadline: Int?
     /// The plan that was executed most recently.
@@ -66,7 +66,7 @@ package struct PlanExecutor {
             case .needs(let questions):
                 for question in questions { facts.answers[question] = try gatherer.answer(question) }
             case .refusal(let refusal):
-                guard refusal.mayPassSoon, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
+                guard refusal.mayBeTransient, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     throw refusal.error(directories.paths)
                 }
                 usleep(UInt32(RunnerClient.clockRecheck) * 1_000)
@@ -79,7 +79,7 @@ package struct PlanExecutor {
 
     package mutating func run(_ first: Intent) throws {
         var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
-        let earlier: ManagedOutcomes = outcomes
+        let earlier: WorkloadOutcomes = outcomes
         if case .run = intent {} else { try RunnerClient.replaceIfOutdated(directories) }
         while true {
             let found: ChangePlan = try preview(intent)
@@ -110,23 +110,23 @@ package struct PlanExecutor {
     }
 
     /// Returns the command's output: the outcomes, with the plan's notes and the remarks as warnings.
-    package func answer(json: Bool) -> CommandOutput {
-        var answer: CommandOutput = outcomes.answer(json: json)
+    package func output(json: Bool) -> CommandOutput {
+        var answer: CommandOutput = outcomes.output(json: json)
         answer.warning += ((plan?.notes ?? []) + remarks).map { Table.sanitized($0) + "\n" }.joined()
         return answer
     }
 
     // MARK: Operations
 
-    private mutating func run(_ operations: [PlannedOperation]) throws -> Progress {
+    private mutating func run(_ operations: [PlannedOperation]) throws -> StepResult {
         for operation in operations {
-            let progress: Progress = try run(operation)
+            let progress: StepResult = try run(operation)
             guard case .done = progress else { return progress }
         }
         return .done
     }
 
-    private mutating func run(_ operation: PlannedOperation) throws -> Progress {
+    private mutating func run(_ operation: PlannedOperation) throws -> StepResult {
         var paths: MeshPaths { directories.paths }
         switch operation {
         case .planAgain: return .needsNewPlan
@@ -141,9 +141,10 @@ package struct PlanExecutor {
             if let notice { Notices.send("mesh: \(notice)\n") }
         case .storeDirectory(_, let digest): try ProjectStore(paths).store(archives[digest] ?? [], as: digest)
         case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
-        case .offerFiles(let archives, let isForManagers): offer(archives, isForManagers: isForManagers)
+        case .offerFiles(let archives, let isForManagers):
+            offerArchives(archives, isForManagers: isForManagers)
         case .place(let orders, let scope):
-            guard try place(orders, in: scope) else { return .outdated(orders.map(\.name)) }
+            guard try submitOrders(orders, in: scope) else { return .outdated(orders.map(\.name)) }
         case .placeHost(let name, let duty, let labels, let scope):
             try hosts(of: scope).changeHost(name) { ($0.duty, $0.labels) = (duty, labels) }
         case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
@@ -154,10 +155,10 @@ package struct PlanExecutor {
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
             try hosts(of: scope).waitUntilEnded(names)
-            try GatewayWait(hosts: try hosts(of: scope)).untilClosed(names)
+            try GatewayWait(hosts: try hosts(of: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
             if scope == .domain, let host = try hosts(of: scope).silentHosts(running: name).first {
-                outcomes.fail(
+                outcomes.addFailure(
                     name,
                     "may still run on \(host), which doesn't answer; it ends once that host is reachable",
                     fix: "if that host is off, declare it off: mesh hosts drain \(host) --off")
@@ -166,18 +167,18 @@ package struct PlanExecutor {
             } else {
                 outcomes.add(name, report)
             }
-        case .endRuns(let runs, let timeout): try OneOffRuns.end(runs, timeout: timeout, paths)
+        case .endRuns(let runs, let timeout): try OneOffRuns.stop(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
         case .discardData(let data, nil): remarks += try data.perform(directories)
         case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
         case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
         case .sweepArchives(let specs): ProjectStore(paths).removeUnreferenced(after: specs)
         case .removeFiles(let specs):
-            GrantedFiles.removeSecrets(of: specs, in: paths)
+            SecretAndConfigTracking.removeSecrets(of: specs, in: paths)
             ProjectStore(paths).removeUnreferenced(after: specs)
             RegistryAccess(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
-        case .fail(let name, let text, let fix): outcomes.fail(name, text, fix: fix)
+        case .fail(let name, let text, let fix): outcomes.addFailure(name, text, fix: fix)
         case .remark(let line): remarks.append(line)
         case .unlessFailed(let names, let subject, let inner):
             guard let failed = (names ?? outcomes.failed.sorted()).first(where: outcomes.failed.contains)
@@ -185,7 +186,7 @@ package struct PlanExecutor {
                 return try run(inner)
             }
             if let subject {
-                outcomes.fail(
+                outcomes.addFailure(
                     subject, "was not changed because the change to \(failed) failed",
                     fix: "fix that failure and apply again")
             }
@@ -195,7 +196,7 @@ package struct PlanExecutor {
 
     private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {
         guard let reason = try hosts(of: scope).wait(for: need) else { return }
-        outcomes.fail(
+        outcomes.addFailure(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",
             fix: "see mesh logs \(need.workload)")
     }
@@ -212,7 +213,7 @@ package struct PlanExecutor {
         return hosts
     }
 
-    private func offer(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
+    private func offerArchives(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
         for failure in ProjectTransfer(directories.paths).offer(archives, isForManagers: isForManagers) {
             let warning: String =
                 isForManagers
@@ -222,7 +223,7 @@ package struct PlanExecutor {
         }
     }
 
-    private mutating func place(_ orders: [PlannedOrder], in scope: OrderScope) throws -> Bool {
+    private mutating func submitOrders(_ orders: [PlannedOrder], in scope: OrderScope) throws -> Bool {
         let hosts: DomainHosts = try hosts(of: scope)
         processes = try processes ?? hosts.runner.runningProcesses()
         let entries: [DomainHosts.BatchEntry] = try orders.map { order in
@@ -245,7 +246,7 @@ package struct PlanExecutor {
         let hosts: DomainHosts = try hosts(of: state.scope)
         processes = try processes ?? hosts.runner.runningProcesses()
         let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
-        var outcome: DomainHosts.Outcome = try wait.outcome()
+        var outcome: DomainHosts.Outcome = try wait.waitForOutcome()
         var refused: Set<String> = []
         while case .failed = outcome, !state.movable.isEmpty,
             let home = try hosts.acceptedOrder(.order(state.name))?.spec?.placement.home,
@@ -253,12 +254,12 @@ package struct PlanExecutor {
         {
             let move: ChangePlan = try preview(.rehome(state.name, movable: state.movable, refused: refused))
             guard !move.operations.isEmpty, case .done = try run(move.operations) else { break }
-            outcome = try wait.outcome()
+            outcome = try wait.waitForOutcome()
         }
         if case .failed = outcome, state.acceptsOnlyInstance, case let reset = try preview(.reset(state)),
             !reset.operations.isEmpty, case .done = try run(reset.operations)
         {
-            outcome = try wait.outcome()
+            outcome = try wait.waitForOutcome()
         }
         try wait.report(outcome, &outcomes)
     }
@@ -270,7 +271,7 @@ extension PlanRefusal {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
         case .noHome(let reason, let spec): reason.commandError(for: spec)
         case .blockedEdits(let edits, let bind, let mount):
-            EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "").refusal(of: edits)
+            EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "").error(of: edits)
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",

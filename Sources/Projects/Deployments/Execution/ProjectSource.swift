@@ -6,7 +6,7 @@ package protocol ProjectSource: AnyObject {
     /// Returns the command's intent. Called for the first plan, and again after each `planAgain`.
     func intent() throws -> Intent
 
-    func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws
+    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws
 
     /// The files that `writeFiles` would put into a volume, which is given as `NAMESPACE/NAME`.
     func generatedFiles(of volume: String) throws -> [EmbeddedFile]

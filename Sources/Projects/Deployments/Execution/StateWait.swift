@@ -25,7 +25,7 @@ struct StateWait {
         self.formerProcesses = formerProcesses
     }
 
-    func outcome() throws(CommandError) -> DomainHosts.Outcome {
+    func waitForOutcome() throws(CommandError) -> DomainHosts.Outcome {
         let outcome: DomainHosts.Outcome = try hosts.waitUntilPlaced(
             name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth,
             awaitsOnlyLaunch: state.exitRule == .ignored, deadline: deadline)
@@ -37,18 +37,19 @@ struct StateWait {
             fix: "make a service depend on its completion, or omit --wait")
     }
 
-    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout ManagedOutcomes) throws {
+    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout WorkloadOutcomes) throws {
         switch state.reason {
         case .linked: return
-        case .restarted: outcomes.add(name, try afterStart(outcome), hosts)
+        case .restarted: outcomes.add(name, try verifyStarted(outcome), hosts)
         case .rolledBack:
             outcomes.add(
-                name, try afterStart(outcome), hosts, after: OutcomeText("rolled back", json: "is as before"))
+                name, try verifyStarted(outcome), hosts,
+                after: OutcomeText("rolled back", json: "is as before"))
         case .applied(let change, let isSame): try report(outcome, change, isSame: isSame, &outcomes)
         }
     }
 
-    private func afterStart(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
+    private func verifyStarted(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
         guard case .runs(let instances) = outcome else { return outcome }
         // Check for a failed exit, because a scheduled workload is reported as ready even if the requested run has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
@@ -56,11 +57,11 @@ struct StateWait {
             return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps and the workload's output")
         }
         guard let spec = try hosts.acceptedOrder(.order(name))?.spec else { return outcome }
-        return try GatewayWait(hosts: hosts).failure(of: spec) ?? outcome
+        return try GatewayWait(hosts: hosts).waitForPorts(of: spec) ?? outcome
     }
 
     private func report(
-        _ outcome: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout ManagedOutcomes
+        _ outcome: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout WorkloadOutcomes
     ) throws {
         guard let order = try hosts.acceptedOrder(.order(name)), let spec = order.spec else {
             return outcomes.add(name, outcome, hosts)
@@ -69,7 +70,8 @@ struct StateWait {
             let waits: PendingWorkload? =
                 spec.placement.home.isEmpty ? nil : try PendingWorkload.all(hosts, of: name).first
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(name, outcome, hosts) }
-            return outcomes.fail(name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
+            return outcomes.addFailure(
+                name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
         // The new version works, so tell all hosts by issuing the order again without its fallback. Skip this for a completed job
         // in host scope, because a new order would run the job again.
@@ -77,7 +79,7 @@ struct StateWait {
         if state.endsFallback, !isOver, order.version == state.version {
             _ = try hosts.submitBatch([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
         }
-        if let failure = try GatewayWait(hosts: hosts).failure(of: spec) {
+        if let failure = try GatewayWait(hosts: hosts).waitForPorts(of: spec) {
             return outcomes.add(name, failure, hosts)
         }
         guard state.scope == .host else {
@@ -90,7 +92,7 @@ struct StateWait {
                 }
             return outcomes.add(name, outcome, hosts, after: applied)
         }
-        if let next = try AppliedTimes.outcome(spec, hosts.runner) {
+        if let next = try AppliedSchedules.outcome(spec, hosts.runner) {
             return outcomes.add(name, next, on: instances.hosts)
         }
         let keepsRunning: Bool =

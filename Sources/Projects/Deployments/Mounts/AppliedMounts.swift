@@ -28,7 +28,7 @@ package struct AppliedMounts {
         guard !namespaces.isEmpty else { return }
         let hosts: [HostStatus] = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(
             \.hostStatus)
-        var surroundings = MountRoles.Surroundings(hosts, paths)
+        var surroundings = MountRoles.HostContext(hosts, paths)
         for workload in workloads { surroundings.binds.add(workload.configuration, workload.spec) }
         for namespace in namespaces.sorted() {
             let indices: [Int] = workloads.indices.filter {
@@ -41,7 +41,7 @@ package struct AppliedMounts {
                     indices.map { AppliedMounts.service(workloads[$0], paths) }, surroundings)
             } catch { throw CommandError(error.what, fix: error.fix, exitCode: 2) }
             for (index, mounts) in zip(indices, roles.mounts) {
-                AppliedMounts.take(mounts, into: &workloads[index])
+                AppliedMounts.storeMounts(mounts, into: &workloads[index])
                 all += mounts.map { (workloads[index].spec.workload, $0) }
                 // Add the spec, so that later projects in the same apply see its directories as in use.
                 surroundings.standing.append(workloads[index].spec)
@@ -53,15 +53,15 @@ package struct AppliedMounts {
 
     /// Throws if a symbolic link points out of a writable bind mount. Secrets, env files and build contexts are checked too,
     /// because their content reaches workloads as a mount's does.
-    package static func refuseEscapes(
+    package static func rejectSymlinkEscapes(
         of workloads: [AppliedWorkload], _ compose: AppliedCompose?, _ directories: MeshPaths
     ) throws(CommandError) {
-        let binds: WritableBinds = MountRoles.Surroundings([], directories).binds
+        let binds: WritableBinds = MountRoles.HostContext([], directories).binds
         for workload in workloads { binds.add(workload.configuration, workload.spec) }
-        var paths: [String] = (compose?.inputs.files.sorted() ?? []) + workloads.flatMap(\.readFiles)
+        var paths: [String] = (compose?.inputs.files.sorted() ?? []) + workloads.flatMap(\.inputFiles)
         for workload in workloads {
             for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
-                paths.append(MountRoles.whole(path, in: workload.spec.directory))
+                paths.append(MountRoles.absolutePath(path, in: workload.spec.directory))
             }
         }
         for case let build? in workloads.compactMap(\.compose).flatMap(\.services).map(\.build) {
@@ -69,19 +69,19 @@ package struct AppliedMounts {
             for case .copy(let path) in build.secrets.values { paths.append(path) }
         }
         for path in paths where path.hasPrefix("/") {
-            do throws(ConfigurationError) { try binds.refuseEscape(of: path) } catch {
+            do throws(ConfigurationError) { try binds.requireNoEscape(of: path) } catch {
                 throw CommandError("\(error.what); nothing was changed", fix: error.fix, exitCode: 2)
             }
         }
     }
 
-    private static func take(_ mounts: [Mount], into workload: inout AppliedWorkload) {
+    private static func storeMounts(_ mounts: [Mount], into workload: inout AppliedWorkload) {
         // Record writable host-role mounts explicitly, because other hosts can't tell that a path is a socket or device here, and
         // would treat it as data.
         workload.spec.mounts = mounts.filter { mount in
             mount.needsExplicitRole || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly
-                    && !MountRoles.isOfHost(mount.path ?? "/", isReadOnly: false)
+                    && !MountRoles.isSystemPath(mount.path ?? "/", isReadOnly: false)
         }
         var placement: PlacementSettings = workload.spec.placement
         let isSingleWriter: Bool =

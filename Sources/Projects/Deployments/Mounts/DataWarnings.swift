@@ -53,10 +53,12 @@ package struct DataWarnings {
             }
     }
 
-    package var lines: [String] { losses + Set(workloads.flatMap(renamedVolumes)).sorted() + largeBinds }
+    package var lines: [String] {
+        losses + Set(workloads.flatMap(renamedVolumeNotes)).sorted() + largeBindWarnings
+    }
 
     /// Returns a note for each volume that will start empty because it or its project's directory was renamed.
-    private func renamedVolumes(of workload: AppliedWorkload) -> [String] {
+    private func renamedVolumeNotes(of workload: AppliedWorkload) -> [String] {
         let name: WorkloadName = workload.spec.workload
         let former: WorkloadSpec? =
             standing[name]
@@ -82,7 +84,7 @@ package struct DataWarnings {
 
     /// A warning if the bind mounts are too large for a snapshot. Only mounts that newly get copies or backups are measured,
     /// because for the rest a failing copy or backup reveals the problem.
-    private var largeBinds: [String] {
+    private var largeBindWarnings: [String] {
         let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
         let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in
             spec.mounts.filter {
@@ -95,7 +97,7 @@ package struct DataWarnings {
         else { return [] }
         let share: Int = DataWarnings.countingMilliseconds / Set(roots).count
         let sizes: [(path: String, bytes: Int)] = Set(roots).sorted().map {
-            ($0, DataWarnings.bytes(in: $0, until: MonotonicTime.millisecondsExcludingSuspend() + share))
+            ($0, DataWarnings.diskUsage(in: $0, until: MonotonicTime.millisecondsExcludingSuspend() + share))
         }
         let total: Int = sizes.reduce(0) { $0 + $1.bytes }
         guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
@@ -106,7 +108,7 @@ package struct DataWarnings {
         ]
     }
 
-    private static func bytes(in root: String, until deadline: Int) -> Int {
+    private static func diskUsage(in root: String, until deadline: Int) -> Int {
         var (rest, bytes): ([String], Int) = ([FilePath.resolved(root)], 0)
         var linked: Set<ino_t> = []
         while let path = rest.popLast(), MonotonicTime.millisecondsExcludingSuspend() < deadline {

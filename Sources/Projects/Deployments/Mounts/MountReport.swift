@@ -14,7 +14,7 @@ extension AppliedMounts {
         for (workload, mount) in all {
             table.add([
                 workload.description, mount.target, source(of: mount),
-                wording(of: mount, data[workload] ?? DataSettings()),
+                roleDescription(of: mount, data[workload] ?? DataSettings()),
             ])
         }
         return table.text
@@ -29,7 +29,7 @@ extension AppliedMounts {
                     "source": .text(source(of: mount)),
                     "role": .text(mount.role.rawValue),
                     "volume": volume.isEmpty ? .null : .text("\(workload.namespace)/\(volume)"),
-                    "says": .text(wording(of: mount, data[workload] ?? DataSettings())),
+                    "says": .text(roleDescription(of: mount, data[workload] ?? DataSettings())),
                 ])
             })
     }
@@ -41,7 +41,8 @@ extension AppliedMounts {
             guard let path = mount.path, reasons[path] != nil,
                 mount.role == .shared || data[workload]?.isProtected == true
             else { return nil }
-            return "warning: \(workload): \(path) is \(wording(of: mount, data[workload] ?? DataSettings()))"
+            return
+                "warning: \(workload): \(path) is \(roleDescription(of: mount, data[workload] ?? DataSettings()))"
         }
     }
 
@@ -49,7 +50,7 @@ extension AppliedMounts {
         if case .named(let name) = mount.source { name } else { mount.path ?? "the image" }
     }
 
-    private func wording(of mount: Mount, _ data: DataSettings) -> String {
+    private func roleDescription(of mount: Mount, _ data: DataSettings) -> String {
         let reason: String = mount.path.flatMap { reasons[$0] }.map { ", since \($0)" } ?? ""
         switch mount.role {
         case .data:

@@ -9,7 +9,8 @@ package enum AppliedPlacement {
     /// Returns the workloads with their placement settings and host requirements filled in.
     ///
     /// - Parameter host: the only host that may run the workloads, or nil to allow any host that their files permit.
-    package static func complete(_ workloads: [AppliedWorkload], on host: String?) throws -> [AppliedWorkload]
+    package static func completePlacement(_ workloads: [AppliedWorkload], on host: String?) throws
+        -> [AppliedWorkload]
     {
         guard host.map(WorkloadName.isDNSLabel) != false else {
             throw CommandError("\(host ?? "") is not a valid host name", fix: "see mesh hosts", exitCode: 2)
@@ -17,7 +18,7 @@ package enum AppliedPlacement {
         return try workloads.map { applied in
             var workload = applied
             let configuration = workload.configuration
-            try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.spec.source)
+            try AppliedSchedules.validateTimeZone(of: configuration, in: workload.spec.source)
             // Stop the old instance before starting its replacement, because state is stored where the workload runs, and an
             // instance started elsewhere wouldn't have it yet.
             if configuration.hasState { workload.spec.placement.endsFirst = true }

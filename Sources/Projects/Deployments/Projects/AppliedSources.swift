@@ -49,7 +49,7 @@ package struct AppliedSources {
                 others, files: files, directory: commonDirectory(of: files.map(FilePath.directory(of:))))
             sources.fixedPaths = sources.files.filter { !$0.isWithin(path: sources.directory) }
             sources.arguments =
-                files.map { MountRoles.relative($0, to: sources.directory) }
+                files.map { MountRoles.relativePath($0, to: sources.directory) }
                 + (projectName.map { ["-p", $0] } ?? [])
             found.append(sources)
         }
@@ -60,23 +60,23 @@ package struct AppliedSources {
     private init(_ workloads: [AppliedWorkload], files: [String], directory: String) {
         names = workloads.map(\.spec.workload).sorted()
         self.directory = directory
-        self.files = Set(files + workloads.flatMap(\.readFiles))
+        self.files = Set(files + workloads.flatMap(\.inputFiles))
     }
 
     private init(_ compose: AppliedCompose, _ workloads: [AppliedWorkload]) {
         let project: ComposeProject = compose.plan.project
         self.init(workloads, files: Array(compose.inputs.files), directory: project.directory)
-        let texts: [String] = project.root.texts
+        let texts: [String] = project.root.allStrings
         variables = compose.inputs.usedVariables(usesHome: texts.contains { $0.hasPrefix("~") })
         fixedPaths = files.union([directory]).filter { path in
             (path == directory || !path.isWithin(path: directory)) && path != "/"
-                && compose.spellsOut(path, in: texts)
+                && compose.refersAbsolutely(path, in: texts)
         }
         if compose.inputs.usesWorkingDirectory { fixedPaths.remove(directory) }
         variables[ComposeInputs.exportVariable] = compose.plan.namespace
         if project.root["name"]?.text != project.name { variables["COMPOSE_PROJECT_NAME"] = project.name }
         for (name, paths, separator) in compose.inputs.choices where !paths.isEmpty {
-            variables[name] = paths.map { MountRoles.relative($0, to: project.directory) }.joined(
+            variables[name] = paths.map { MountRoles.relativePath($0, to: project.directory) }.joined(
                 separator: separator)
         }
     }
@@ -86,7 +86,7 @@ package struct AppliedSources {
         fileprivate let bytes: [UInt8]
 
         /// Stores the archive. A failure is returned as a warning instead of thrown, because it shouldn't keep a service from starting.
-        package func keep(in paths: MeshPaths) -> String? {
+        package func store(in paths: MeshPaths) -> String? {
             do throws(CommandError) {
                 try ProjectStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
             } catch {
@@ -120,7 +120,7 @@ package struct AppliedSources {
             let bytes: [UInt8] = archive.encoded()
             let digest: String = FileArchive.digest(of: bytes)
             packed = Archive(bytes: bytes)
-            if digest != standing?.digest || AppliedSources.isAway(standing?.host ?? "", paths) {
+            if digest != standing?.digest || AppliedSources.isHostUnavailable(standing?.host ?? "", paths) {
                 // Give this apply a later timestamp than the previous one, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
                 source = AppliedSource(
@@ -137,7 +137,7 @@ package struct AppliedSources {
         return packed
     }
 
-    private static func isAway(_ host: String, _ paths: MeshPaths) -> Bool {
+    private static func isHostUnavailable(_ host: String, _ paths: MeshPaths) -> Bool {
         guard let hosts = try? DomainHosts.connectIfRunning(paths)?.allHosts(), !hosts.isEmpty else {
             return false
         }
@@ -169,7 +169,8 @@ package struct AppliedSources {
         }
         guard !entries.isEmpty else { return nil }
         if !variables.isEmpty {
-            let path: String = inside(MountRoles.whole(FileArchive.exportedVariablesName, in: directory))
+            let path: String = inside(
+                MountRoles.absolutePath(FileArchive.exportedVariablesName, in: directory))
             entries.append(
                 FileArchive.Entry(path: path, kind: .file, mode: 0o600, content: Array(variablesText.utf8)))
         }
@@ -199,14 +200,15 @@ package struct AppliedSources {
 
 extension AppliedWorkload {
     /// The individual host files that the workload receives: read-only mounts, secrets, configs and certificates.
-    package var readFiles: [String] {
+    package var inputFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
-            let path: String = MountRoles.whole(given, in: spec.directory)
+            let path: String = MountRoles.absolutePath(given, in: spec.directory)
             guard !spec.mounts.contains(where: { $0.path == path }),
                 FileStatus(path).map({ !$0.isDirectory && $0.size <= Limits.carriedBytesMaximum })
                     == true,
-                !MountRoles.isOfHost(path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
+                !MountRoles.isSystemPath(
+                    path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
             else { return nil }
             return path
         }
@@ -219,7 +221,7 @@ extension AppliedWorkload {
         }
         let base: String = FilePath.directory(of: compose?.file ?? spec.source)
         return mounted + granted
-            + spec.placement.sites.flatMap(\.files.values).map { MountRoles.whole($0, in: base) }
+            + spec.placement.sites.flatMap(\.files.values).map { MountRoles.absolutePath($0, in: base) }
     }
 }
 
@@ -227,11 +229,11 @@ extension AppliedCompose {
     /// Returns whether the compose files refer to `path` by an absolute path or by `~`, so that it is the same in every checkout.
     ///
     /// - Parameter texts: all strings in the project, if the caller has already collected them.
-    func spellsOut(_ path: String, in texts: [String]? = nil) -> Bool {
+    func refersAbsolutely(_ path: String, in texts: [String]? = nil) -> Bool {
         let home: String = inputs.shell["HOME"] ?? "/"
         let spellings: [String] =
             [path] + (path.isWithin(path: home) ? ["~" + path.dropFirst(home.count)] : [])
-        return (texts ?? plan.project.root.texts).contains { text in
+        return (texts ?? plan.project.root.allStrings).contains { text in
             spellings.contains { text.isWithin(path: $0) || text.hasPrefix($0 + ":") }
         }
     }
@@ -239,12 +241,12 @@ extension AppliedCompose {
 
 extension ComposeValue {
     /// All strings in this value and its descendants.
-    fileprivate var texts: [String] {
+    fileprivate var allStrings: [String] {
         switch content {
         case .null: []
         case .text(let text, _): [text]
-        case .list(let items): items.flatMap(\.texts)
-        case .mapping(let entries): entries.flatMap(\.value.texts)
+        case .list(let items): items.flatMap(\.allStrings)
+        case .mapping(let entries): entries.flatMap(\.value.allStrings)
         }
     }
 }

@@ -103,8 +103,8 @@ package struct ProjectExport {
         var edited: [FileArchive.Entry] = applied
         for spec in specs {
             for origin in spec.fileOrigins {
-                let inside: String = MountRoles.whole(
-                    MountRoles.relative(origin.path, to: spec.sourceDirectory), in: "/" + directory)
+                let inside: String = MountRoles.absolutePath(
+                    MountRoles.relativePath(origin.path, to: spec.sourceDirectory), in: "/" + directory)
                 let paths: [String] = [
                     AppliedSources.outsideDirectory + origin.path, String(inside.dropFirst()),
                 ]
@@ -154,7 +154,7 @@ package struct ProjectExport {
     }
 
     /// Returns the shell commands that apply the exported files.
-    package func commands(in directory: String) -> [String] {
+    package func applyCommands(in directory: String) -> [String] {
         sources.map { source in
             let place: String = source.directory.isEmpty ? directory : "\(directory)/\(source.directory)"
             return

@@ -23,7 +23,7 @@ struct IgnoredFiles {
     var hasExceptions: Bool { rules.contains(where: \.isException) }
 
     /// Returns whether `path` is ignored. The last rule that matches the path or one of its parent directories decides.
-    func has(_ path: String) -> Bool {
+    func isIgnored(_ path: String) -> Bool {
         let names: [String] = path.split(separator: "/").map(String.init)
         return rules.last { IgnoredFiles.matches($0.parts, names) }?.isException == false
     }

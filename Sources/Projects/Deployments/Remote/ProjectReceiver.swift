@@ -33,19 +33,19 @@ package final class ProjectReceiver {
     /// The read-only bind mounts that weren't sent, and whose existing files are preserved.
     private var spared: [String] = []
     private var isInstalled: Bool = false
-    private var staging: String { coming + "/kept" }
+    private var stagingDirectory: String { coming + "/kept" }
 
     /// A description of the received project, with the paths at which its files can currently be read.
-    package var received: ReceivedProject {
+    package var receivedProject: ReceivedProject {
         ReceivedProject(
-            variables: project.variables, top: top, currentTop: isInstalled ? top : staging,
+            variables: project.variables, top: top, currentTop: isInstalled ? top : stagingDirectory,
             contexts: coming + "/context", directory: "\(top)/\(project.directory)",
             origin: project.origin, identity: project.identity)
     }
 
     /// Reads the whole project from standard input. Blocks while another command holds the project's lock.
     package init() throws {
-        project = try SentProject(canonical: try ProjectReceiver.frame())
+        project = try SentProject(canonical: try ProjectReceiver.readFrame())
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
             throw CommandError("this user has no home directory", fix: "create a home directory for the user")
         }
@@ -60,13 +60,13 @@ package final class ProjectReceiver {
         }
         _ = try? removeTree(coming)
         do { try receive() } catch {
-            end()
+            cleanUp()
             throw error
         }
     }
 
     /// Reads the next length-prefixed frame from standard input.
-    package static func frame() throws -> [UInt8] {
+    package static func readFrame() throws -> [UInt8] {
         let broken = CommandError(
             "the project upload was incomplete, so nothing was changed", fix: "try again")
         func take(_ count: Int) throws -> [UInt8] {
@@ -86,8 +86,8 @@ package final class ProjectReceiver {
 
     private func receive() throws {
         try Directory.make("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
-        while case let frame = try ProjectReceiver.frame(),
-            let part = frame.first.flatMap(SentProject.Part.init),
+        while case let frame = try ProjectReceiver.readFrame(),
+            let part = frame.first.flatMap(SentProject.FrameKind.init),
             part != .end
         {
             let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
@@ -107,7 +107,7 @@ package final class ProjectReceiver {
     }
 
     /// Removes the staging directory, and the project's directory if it is empty.
-    package func end() {
+    package func cleanUp() {
         _ = try? removeTree(coming)
         rmdir(top)
     }
@@ -115,21 +115,22 @@ package final class ProjectReceiver {
     /// Prepares this process to read the staged files as the sender did, and changes to their directory.
     ///
     /// - Returns: a note for each writable bind mount.
-    package func enter(_ paths: MeshPaths) throws -> [String] {
+    package func changeDirectory(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
-        newBinds = project.binds.filter { isNew($0, among: specs, paths) }
+        newBinds = project.binds.filter { isNewBind($0, among: specs, paths) }
         spared = project.unsent + unsentMounts(of: specs)
         // Link paths that weren't sent into the staging directory, so that the command finds the files that this host already has.
         for path in project.unsent
         where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
-            try Directory.make(FilePath.directory(of: "\(staging)/\(path)"), mode: 0o755, parentMode: 0o755)
-            symlink("\(top)/\(path)", "\(staging)/\(path)")
+            try Directory.make(
+                FilePath.directory(of: "\(stagingDirectory)/\(path)"), mode: 0o755, parentMode: 0o755)
+            symlink("\(top)/\(path)", "\(stagingDirectory)/\(path)")
         }
-        try enter(staging)
+        try changeDirectory(stagingDirectory)
         return project.binds.map { bind in
-            let name: String = MountRoles.relative("/" + bind, to: "/" + project.directory)
+            let name: String = MountRoles.relativePath("/" + bind, to: "/" + project.directory)
             return "note: ./\(name) "
                 + (newBinds.contains(bind)
                     ? "is created as \(top)/\(bind) from your local files; later applies don't overwrite them"
@@ -144,7 +145,7 @@ package final class ProjectReceiver {
     package func install() throws {
         try install(seeding: newBinds, sparing: spared)
         isInstalled = true
-        try enter(top)
+        try changeDirectory(top)
     }
 
     /// Installs the files that the sender has edited since the last apply, if the project was deployed from this directory.
@@ -162,17 +163,17 @@ package final class ProjectReceiver {
         guard !isInstalled, path.hasPrefix(top + "/") else { return path }
         let inner = String(path.dropFirst(top.count + 1))
         return kept[inner] != nil || newBinds.contains(where: inner.isWithin(path:))
-            ? "\(staging)/\(inner)" : path
+            ? "\(stagingDirectory)/\(inner)" : path
     }
 
-    private func enter(_ currentTop: String) throws {
+    private func changeDirectory(_ currentTop: String) throws {
         let directory: String = "\(currentTop)/\(project.directory)"
         guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
         func moved(_ text: String) -> String {
             let isNear: Bool =
                 text.hasPrefix("/") && text != "/" && FileStatus(text) == nil
                 || text.isWithin(path: project.origin)
-            return (isNear ? project.place(of: text) : nil).map { "\(currentTop)/\($0)" } ?? text
+            return (isNear ? project.remotePath(of: text) : nil).map { "\(currentTop)/\($0)" } ?? text
         }
         for (command, output) in project.secrets {
             let forms: [(String) -> String] = [moved, { $0 == command.subject ? moved($0) : $0 }]
@@ -186,7 +187,7 @@ package final class ProjectReceiver {
 
     /// Returns whether a writable bind mount has no data yet. A project that was applied from another directory already has data,
     /// even if the path is missing here.
-    private func isNew(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
+    private func isNewBind(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
         let (path, directory): (String, String) = ("\(top)/\(bind)", "\(top)/\(project.directory)")
         let enclosing: [String] = path.split(separator: "/").map { String(path[..<$0.endIndex]) }
             .filter { $0.hasPrefix(top + "/") }
@@ -207,7 +208,8 @@ package final class ProjectReceiver {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
                 guard case .path(let given) = volume.source,
-                    case let path = MountRoles.whole(given, in: spec.directory), path.hasPrefix(top + "/"),
+                    case let path = MountRoles.absolutePath(given, in: spec.directory),
+                    path.hasPrefix(top + "/"),
                     volume.isReadOnly
                 else { return nil }
                 return String(path.dropFirst(top.count + 1))
@@ -266,7 +268,9 @@ package final class ProjectReceiver {
         let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
         try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
         try Directory.make("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
-        for bind in binds where FileStatus("\(staging)/\(bind)") != nil { try seed(bind) }
+        for bind in binds where FileStatus("\(stagingDirectory)/\(bind)") != nil {
+            try installInitialFiles(bind)
+        }
         for gone in former.subtracting(present).map(path(in:)) where files[gone] == nil {
             if isInside(gone), isAsSent(gone) { unlink("\(top)/\(gone)") }
         }
@@ -274,7 +278,7 @@ package final class ProjectReceiver {
             try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
         // Skip files that have left the staging directory, because a file inside a new writable bind mount was moved with that mount.
-        for path in changed where FileStatus("\(staging)/\(path)", followsLink: false) != nil {
+        for path in changed where FileStatus("\(stagingDirectory)/\(path)", followsLink: false) != nil {
             try move(path, to: path)
         }
         guard Durable.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
@@ -283,9 +287,11 @@ package final class ProjectReceiver {
 
     /// Moves the initial files of a writable bind mount into place. If the mount contains the project's directory, which already
     /// exists, its entries are moved individually.
-    private func seed(_ bind: String) throws {
+    private func installInitialFiles(_ bind: String) throws {
         guard !project.directory.isWithin(path: bind) else {
-            for name in FileBytes.names(in: "\(staging)/\(bind)") { try seed("\(bind)/\(name)") }
+            for name in FileBytes.names(in: "\(stagingDirectory)/\(bind)") {
+                try installInitialFiles("\(bind)/\(name)")
+            }
             return
         }
         let foreign: [(path: String, owner: String)] =
@@ -316,7 +322,7 @@ package final class ProjectReceiver {
 
     private func move(_ path: String, to target: String) throws {
         try Directory.make(FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
-        guard rename("\(staging)/\(path)", "\(top)/\(target)") == 0 else {
+        guard rename("\(stagingDirectory)/\(path)", "\(top)/\(target)") == 0 else {
             throw WriteFailure.unwritable("\(top)/\(target)")
         }
     }

@@ -18,7 +18,7 @@ package struct ProjectSender {
     package private(set) var unsent: [String] = []
     package private(set) var project: SentProject
     /// The files and directories to send, each with its ignore patterns.
-    private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
+    private var sources: [(part: SentProject.FrameKind, path: String, ignored: IgnoredFiles)] = []
     @Boxed private var compose: AppliedCompose?
     private var writable: [String] = []
 
@@ -27,7 +27,7 @@ package struct ProjectSender {
     ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
     package init(
         _ workloads: [AppliedWorkload], compose: AppliedCompose?, otherFiles: [String],
-        named: SentProject.Named,
+        named: SentProject.CommandLineFiles,
         words: [String], runs: Bool
     ) throws(CommandError) {
         self.compose = compose
@@ -43,23 +43,23 @@ package struct ProjectSender {
         project = SentProject(
             name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
         project.identity = compose?.plan.project.identity
-        project.named = SentProject.Named(
-            files: try named.files.map(relative), composeFiles: try named.composeFiles.map(relative),
-            envFiles: named.envFiles.map { MountRoles.relative(envPlace(of: $0), to: origin) })
+        project.named = SentProject.CommandLineFiles(
+            files: try named.files.map(relativePath), composeFiles: try named.composeFiles.map(relativePath),
+            envFiles: named.envFiles.map { MountRoles.relativePath(sendingPath(of: $0), to: origin) })
         let mounted: Set<String> = findMounts(of: workloads)
-        let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.readFiles))
+        let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.inputFiles))
         for path in read.subtracting(mounted).sorted() where FileStatus(path)?.isDirectory == false {
-            if !named.envFiles.contains(path) { _ = try relative(path) }
+            if !named.envFiles.contains(path) { _ = try relativePath(path) }
             sources.append((.kept, path, IgnoredFiles("")))
         }
-        for path in Set(workloads.flatMap(\.readFiles)).sorted()
-        where travels(path) && FileStatus(path) == nil {
-            withhold(path, because: "it doesn't exist here")
+        for path in Set(workloads.flatMap(\.inputFiles)).sorted()
+        where isSentWithProject(path) && FileStatus(path) == nil {
+            markUnsent(path, because: "it doesn't exist here")
         }
-        project.unsent = unsent.compactMap(project.place)
+        project.unsent = unsent.compactMap(project.remotePath)
         let users: [Substring] = workloads.map { $0.configuration.user.spelling.prefix { $0 != ":" } }
         project.ownUser = users.contains("\(geteuid())") ? nil : geteuid()
-        if let compose { takeVariables(of: compose) }
+        if let compose { addVariables(of: compose) }
         let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
         for case let build? in services.map(\.build) { try add(build) }
         for case .output(let command) in services.flatMap({
@@ -71,33 +71,34 @@ package struct ProjectSender {
     }
 
     /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.
-    private func travels(_ path: String) -> Bool {
-        inOrigin(path).isWithin(path: project.origin)
-            || project.place(of: path) != nil && compose?.spellsOut(path) == false
+    private func isSentWithProject(_ path: String) -> Bool {
+        unresolvedPath(path).isWithin(path: project.origin)
+            || project.remotePath(of: path) != nil && compose?.refersAbsolutely(path) == false
     }
 
     /// Rewrites a resolved path to start with the project's directory as given. That directory may be a symbolic link, while
     /// non-compose files are identified by their real paths.
-    private func inOrigin(_ path: String) -> String {
+    private func unresolvedPath(_ path: String) -> String {
         let real: String = FilePath.resolved(project.origin)
         return real != project.origin && path.isWithin(path: real)
             ? project.origin + path.dropFirst(real.count) : path
     }
 
-    private func relative(_ path: String) throws(CommandError) -> String {
-        guard travels(path) else {
+    private func relativePath(_ path: String) throws(CommandError) -> String {
+        guard isSentWithProject(path) else {
             throw CommandError(
                 "cannot send \(path) to another host with the project",
                 fix: "use a path relative to the project directory, with at most two ../", exitCode: 2)
         }
-        return MountRoles.relative(inOrigin(path), to: project.origin).nonEmpty ?? "."
+        return MountRoles.relativePath(unresolvedPath(path), to: project.origin).nonEmpty ?? "."
     }
 
     /// Returns the path under which a file is sent. A file given by `--env-file` may be anywhere, so if necessary it is placed
     /// next to the project's directory.
-    private func envPlace(of path: String) -> String {
-        travels(path)
-            ? inOrigin(path) : MountRoles.whole("../env" + path.replacing("/", with: "_"), in: project.origin)
+    private func sendingPath(of path: String) -> String {
+        isSentWithProject(path)
+            ? unresolvedPath(path)
+            : MountRoles.absolutePath("../env" + path.replacing("/", with: "_"), in: project.origin)
     }
 
     /// Adds the sources of the workloads' bind mounts to the files to send.
@@ -108,16 +109,16 @@ package struct ProjectSender {
         for workload in workloads {
             for volume in workload.configuration.images.flatMap(\.volumes) {
                 guard case .path(let given) = volume.source else { continue }
-                let path: String = MountRoles.whole(given, in: workload.spec.directory)
+                let path: String = MountRoles.absolutePath(given, in: workload.spec.directory)
                 isReadOnly[path] = isReadOnly[path] != false && volume.isReadOnly
             }
         }
-        let own: [String] = isReadOnly.keys.filter(travels).sorted()
+        let own: [String] = isReadOnly.keys.filter(isSentWithProject).sorted()
         writable = own.filter { isReadOnly[$0] == false }
         for path in own {
             let isWritten: Bool = writable.contains { path != $0 && path.isWithin(path: $0) }
             if isReadOnly[path] == false, !isWritten {
-                project.binds += [project.place(of: path)].compactMap { $0 }
+                project.binds += [project.remotePath(of: path)].compactMap { $0 }
             }
             guard isReadOnly[path] == true || !isWritten else { continue }
             let status: FileStatus? = FileStatus(path)
@@ -125,21 +126,21 @@ package struct ProjectSender {
             if status != nil, obstacle == nil {
                 sources.append((isReadOnly[path] == true ? .kept : .seed, path, IgnoredFiles("")))
             } else if isReadOnly[path] == true, !isWritten {
-                withhold(path, because: obstacle ?? "it doesn't exist here")
+                markUnsent(path, because: obstacle ?? "it doesn't exist here")
             } else if let obstacle {
                 notes.append("warning: the files of \(path) stay here, since \(obstacle)")
             }
         }
-        return Set(isReadOnly.keys.filter { !travels($0) || FileStatus($0)?.isDirectory == false })
+        return Set(isReadOnly.keys.filter { !isSentWithProject($0) || FileStatus($0)?.isDirectory == false })
     }
 
-    private mutating func withhold(_ path: String, because reason: String) {
+    private mutating func markUnsent(_ path: String, because reason: String) {
         unsent.append(path)
         notes.append(
             "warning: \(path) isn't sent, since \(reason); the other host keeps its existing files")
     }
 
-    private mutating func takeVariables(of compose: AppliedCompose) {
+    private mutating func addVariables(of compose: AppliedCompose) {
         project.variables = compose.inputs.usedVariables(usesHome: false)
         project.variables["HOME"] = nil
         for name in ["COMPOSE_PROJECT_NAME", ComposeInputs.exportVariable] {
@@ -158,34 +159,34 @@ package struct ProjectSender {
                 dockerfiles.map { $0 + ".dockerignore" }
                 + [".containerignore", ".dockerignore"].map { "\(build.context)/\($0)" }
             let list: [UInt8] = lists.lazy.compactMap { FileBytes.read($0) }.first ?? []
-            _ = try relative(build.context)
+            _ = try relativePath(build.context)
             sources.append((.context, build.context, IgnoredFiles(String(decoding: list, as: UTF8.self))))
             files += dockerfiles + lists
         }
         for path in files where FileStatus(path) != nil {
-            _ = try relative(path)
+            _ = try relativePath(path)
             sources.append((.context, path, IgnoredFiles("")))
         }
     }
 
     /// Omits the initial content of writable bind mounts, which only an apply uses.
-    package mutating func dropSeeds() { sources.removeAll { $0.part == .seed } }
+    package mutating func omitInitialBindContent() { sources.removeAll { $0.part == .seed } }
 
     /// The world-writable bind mounts. Release 0.3.0 drops that permission.
-    package var openBinds: [String] {
+    package var worldWritableBinds: [String] {
         sources.filter { $0.part == .seed && (FileStatus($0.path)?.permissions ?? 0) & 0o002 != 0 }.map(
             \.path)
     }
 
     /// Returns the files that a workload reads, in the `DIGEST PATH` format of the receiver's `sent` file.
-    package func listedFiles(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
-        var read = Set(workload.readFiles)
+    package func sentListEntries(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
+        var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
-            read.insert(MountRoles.whole(path, in: workload.spec.directory))
+            read.insert(MountRoles.absolutePath(path, in: workload.spec.directory))
         }
         var lines: Set<String> = []
         for source in sources where source.part == .kept && read.contains(source.path) {
-            guard let top = project.place(of: source.path) else { continue }
+            guard let top = project.remotePath(of: source.path) else { continue }
             try walk(source.path, as: top, source.ignored, .kept) { entry in
                 if entry.kind != .directory {
                     lines.insert("\(FileArchive.digest(of: entry.content)) \(entry.path)")
@@ -205,11 +206,11 @@ package struct ProjectSender {
         // Track the sent paths, so that a file that mesh reads inside a writable bind mount isn't sent again as the mount's
         // initial content.
         var sent: Set<String> = []
-        for part in [SentProject.Part.kept, .seed, .context] {
+        for part in [SentProject.FrameKind.kept, .seed, .context] {
             if part == .context { sent = [] }
             var (batch, bytes): ([FileArchive.Entry], Int) = ([], 0)
             for source in sources where source.part == part {
-                guard let top = project.place(of: envPlace(of: source.path)) else { continue }
+                guard let top = project.remotePath(of: sendingPath(of: source.path)) else { continue }
                 try walk(source.path, as: top, source.ignored, part) {
                     (entry) throws(CommandError) in
                     guard entry.kind == .directory || sent.insert(entry.path).inserted else { return }
@@ -222,16 +223,16 @@ package struct ProjectSender {
             }
             try send([part.rawValue] + FileArchive(batch).encoded())
         }
-        try send([SentProject.Part.end.rawValue])
+        try send([SentProject.FrameKind.end.rawValue])
     }
 
     private func walk(
-        _ root: String, as top: String, _ ignored: IgnoredFiles, _ part: SentProject.Part,
+        _ root: String, as top: String, _ ignored: IgnoredFiles, _ part: SentProject.FrameKind,
         _ take: (FileArchive.Entry) throws(CommandError) -> Void
     ) throws(CommandError) {
         var open: [String] = [""]
         while let path = open.popLast() {
-            let (location, isIgnored): (String, Bool) = (root + path, ignored.has(path))
+            let (location, isIgnored): (String, Bool) = (root + path, ignored.isIgnored(path))
             guard !isIgnored || ignored.hasExceptions,
                 path.isEmpty || part != .kept || !writable.contains(location),
                 let status = FileStatus(location, followsLink: path.isEmpty)

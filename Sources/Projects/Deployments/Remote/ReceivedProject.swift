@@ -24,15 +24,15 @@ package struct ReceivedProject: Sendable {
     package var isStaged: Bool { currentTop != top }
 
     /// Returns `text` with staging paths replaced by the paths that the files will have once they are installed.
-    package func installed(_ text: String) -> String {
+    package func withInstalledPaths(_ text: String) -> String {
         isStaged ? text.replacing(currentTop, with: top) : text
     }
 
     /// Returns the workload with staging paths replaced by the paths that the files will have once they are installed.
-    package func installed(_ given: AppliedWorkload) -> AppliedWorkload {
+    package func withInstalledPaths(_ given: AppliedWorkload) -> AppliedWorkload {
         guard isStaged else { return given }
         func moved(_ item: CBOR) -> CBOR {
-            if let text = item.asText { return .text(installed(text)) }
+            if let text = item.asText { return .text(withInstalledPaths(text)) }
             if let items = item.asArray { return .array(items.map(moved)) }
             guard let fields = try? CBORFields(item, of: "map") else { return item }
             return .map(fields.pairs.map { CBOR.Pair($0.key, moved($0.value)) })
@@ -47,7 +47,7 @@ package struct ReceivedProject: Sendable {
     }
 
     /// Returns the build with its paths redirected to the received build contexts.
-    func build(_ given: ComposeBuild) -> ComposeBuild {
+    func withReceivedContext(_ given: ComposeBuild) -> ComposeBuild {
         func moved(_ path: String) -> String {
             path.isWithin(path: currentTop) ? contexts + path.dropFirst(currentTop.count) : path
         }

@@ -1,4 +1,4 @@
-// The metadata of a project that is sent to the host named by `MESH_HOST`. The files follow separately, in `Part`s.
+// The metadata of a project that is sent to the host named by `MESH_HOST`. The files follow separately, in `FrameKind`s.
 //
 // Theory of operation
 //
@@ -15,7 +15,7 @@ import Workloads
 
 package struct SentProject: Sendable {
     /// The files specified on the command line, grouped by the option that named them.
-    package struct Named: Sendable, Equatable {
+    package struct CommandLineFiles: Sendable, Equatable {
         package var files: [String]
         package var composeFiles: [String]
         package var envFiles: [String]
@@ -26,7 +26,7 @@ package struct SentProject: Sendable {
     }
 
     /// The type tag in the first byte of each frame that follows the metadata. The rest of the frame is a `FileArchive`.
-    enum Part: UInt8 {
+    enum FrameKind: UInt8 {
         /// Files that mesh reads, and those that are mounted read-only.
         case kept = 1
         /// The initial content of writable bind mounts.
@@ -41,7 +41,7 @@ package struct SentProject: Sendable {
     /// The command's arguments, for `receive-project`.
     package var words: [String]
     /// The files specified on the command line, relative to the project's directory.
-    package var named = Named(files: [], composeFiles: [], envFiles: [])
+    package var named = CommandLineFiles(files: [], composeFiles: [], envFiles: [])
     /// The project's directory on the sending machine.
     var origin: String
     var variables: [String: String] = [:]
@@ -61,10 +61,10 @@ package struct SentProject: Sendable {
 
     /// Maps a path of the sending machine to a path relative to the project's remote root. Returns nil if that needs more than
     /// two `..` from the project's directory.
-    func place(of path: String) -> String? {
-        let whole: String = MountRoles.whole(
-            MountRoles.relative(path, to: origin), in: "/top/\(directory)")
-        let climbs: Int = MountRoles.relative(path, to: origin).split(separator: "/").count { $0 == ".." }
+    func remotePath(of path: String) -> String? {
+        let whole: String = MountRoles.absolutePath(
+            MountRoles.relativePath(path, to: origin), in: "/top/\(directory)")
+        let climbs: Int = MountRoles.relativePath(path, to: origin).split(separator: "/").count { $0 == ".." }
         return climbs <= 2 ? String(whole.dropFirst("/top/".count)) : nil
     }
 
@@ -90,7 +90,8 @@ extension SentProject {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "sent project", atLeast: 10)
         try self.init(
             name: fields.text(0), namespace: fields.text(1), words: fields.texts(2), origin: fields.text(3))
-        named = try Named(files: fields.texts(4), composeFiles: fields.texts(5), envFiles: fields.texts(6))
+        named = try CommandLineFiles(
+            files: fields.texts(4), composeFiles: fields.texts(5), envFiles: fields.texts(6))
         let pairs: [String] = try fields.texts(7)
         for index in stride(from: 1, to: pairs.count, by: 2) { variables[pairs[index - 1]] = pairs[index] }
         for item in try fields.array(8) {

@@ -26,7 +26,7 @@ package enum ExposedSecrets {
                 let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
                 !IdentityPattern.meshOwn.matches(spec.workload)
             else { return nil }
-            let found = places(in: spec)
+            let found = secretLocations(in: spec)
             // A spec without a salt predates the encryption of deployment orders, so any host could read it.
             guard
                 names.isEmpty || names.contains(where: { $0.matches(spec.workload) }) || spec.saltLine.isEmpty
@@ -43,7 +43,7 @@ package enum ExposedSecrets {
             ? "mesh: deployment orders of workloads that \(host.name) may not run are encrypted; "
                 + "it could read them only if it shared the domain with a 0.1.0 host\n"
             : ""
-        let shared: [String] = ofDomain(names: names, paths).map { Table.sanitized("  \($0)") + "\n" }
+        let shared: [String] = domainSecrets(names: names, paths).map { Table.sanitized("  \($0)") + "\n" }
         return
             (lines.isEmpty
             ? ""
@@ -56,7 +56,7 @@ package enum ExposedSecrets {
     /// Returns the domain's secrets that appear in no project file, each with instructions for replacing it.
     ///
     /// - Parameter names: the workloads that the host may run, or empty for all.
-    private static func ofDomain(names: [IdentityPattern], _ paths: MeshPaths) -> [String] {
+    private static func domainSecrets(names: [IdentityPattern], _ paths: MeshPaths) -> [String] {
         let mayRun = { (name: WorkloadName) in names.isEmpty || names.contains { $0.matches(name) } }
         let backedUp: [String] = StoredOrders.specs(in: paths).filter {
             mayRun($0.key) && $0.value.placement.data.backup?.keyID.isEmpty == false
@@ -85,7 +85,7 @@ package enum ExposedSecrets {
         return found
     }
 
-    private static func places(in spec: WorkloadSpec) -> [String] {
+    private static func secretLocations(in spec: WorkloadSpec) -> [String] {
         let typed = spec.decodedConfiguration
         let programs = spec.decodedConfiguration?.programs ?? []
         let images: [ImageSettings] = (typed.map { [$0.image] } ?? []) + programs.map(\.image)

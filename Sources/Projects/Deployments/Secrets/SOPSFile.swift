@@ -35,7 +35,7 @@ package struct SOPSFile {
         self.path = path
     }
 
-    func decryption(to output: Format? = nil) -> SecretCommand {
+    func decryptionCommand(to output: Format? = nil) -> SecretCommand {
         let types = ["--input-type", format.rawValue, "--output-type", (output ?? format).rawValue]
         // Run in the current directory, because the path of a decryption key may be relative.
         return SecretCommand(
@@ -43,16 +43,16 @@ package struct SOPSFile {
     }
 
     /// Returns the command that decrypts a secret's file, or nil if the file isn't SOPS-encrypted. A pipe is never read for this check.
-    static func decryption(of path: String) -> SecretCommand? {
+    static func decryptionCommand(of path: String) -> SecretCommand? {
         guard (FileStatus(path)?.size ?? 0) > 0 else { return nil }
         return (try? FileContent.read(path, atMost: 2 * SecretSources.bytesMaximum))
-            .flatMap { SOPSFile($0, at: path) }?.decryption()
+            .flatMap { SOPSFile($0, at: path) }?.decryptionCommand()
     }
 
     /// Returns a file's bytes, decrypted if the file is SOPS-encrypted.
-    package static func plain(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
+    package static func decryptIfNeeded(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path) else { return bytes }
-        let plain = try SecretSources.output(of: file.decryption())
+        let plain = try SecretSources.output(of: file.decryptionCommand())
         let open = Set(String(decoding: bytes, as: UTF8.self).lines.map { $0.drop { $0 == " " } })
         for line in String(decoding: plain, as: UTF8.self).lines.map({ $0.drop { $0 == " " } })
         where !open.contains(line) {
@@ -65,7 +65,7 @@ package struct SOPSFile {
     private func literalVariables() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
-        for line in String(decoding: try SecretSources.output(of: decryption()), as: UTF8.self).split(
+        for line in String(decoding: try SecretSources.output(of: decryptionCommand()), as: UTF8.self).split(
             separator: "\n")
         {
             guard !line.hasPrefix("#"), let end = line.firstIndex(of: "=") else { continue }
@@ -89,17 +89,17 @@ package struct SOPSFile {
 
     /// Returns an env file's bytes, decrypted if the file is SOPS-encrypted. An encrypted YAML or JSON mapping is converted to
     /// env file syntax.
-    static func variables(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
+    static func decryptEnvFile(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         let file = SOPSFile(bytes, at: path)
         if let file, file.format == .dotenv { return try file.literalVariables() }
         guard let file, [.yaml, .json].contains(file.format) else {
-            return try plain(bytes, at: path)
+            return try decryptIfNeeded(bytes, at: path)
         }
         let wrong = CommandError(
             "\(path) isn't a mapping of names to strings", fix: "write NAME: value", exitCode: 2)
         guard
             case .object(let members)? = JSON(
-                parsing: try SecretSources.output(of: file.decryption(to: .json)))
+                parsing: try SecretSources.output(of: file.decryptionCommand(to: .json)))
         else { throw wrong }
         var text = ""
         for member in members {

@@ -20,7 +20,7 @@ struct BackupKeyChoice {
     }
 
     /// Sets a spec's backup key id: the previous key, the destination's key, or a new key, which is shown to the user.
-    mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
+    mutating func assignKey(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
         guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
         else {
             return
@@ -34,7 +34,7 @@ struct BackupKeyChoice {
             return
         }
         let password: String? = before.flatMap { $0.password.isEmpty ? nil : $0.password }
-        let known: String? = shared?.key ?? password ?? draft.text(.lastBackupKey(spec.volumes))
+        let known: String? = shared?.key ?? password ?? draft.textAnswer(.lastBackupKey(spec.volumes))
         let key: String = known ?? newKey()
         let id: String = BackupSettings.id(ofKey: key)
         spec.placement.data.backup?.keyID = id
@@ -69,7 +69,7 @@ struct BackupKeyChoice {
             if !settings.password.isEmpty { return (settings.password, other.workload) }
             if !settings.keyID.isEmpty,
                 let key = planned[settings.keyID]
-                    ?? draft.text(.backupKey(id: settings.keyID, volume: volume))
+                    ?? draft.textAnswer(.backupKey(id: settings.keyID, volume: volume))
             {
                 return (key, other.workload)
             }

@@ -39,7 +39,7 @@ struct BindOrigins {
 
     /// Throws if a new, wider bind mount would lack the data of a narrower one. The wider mount starts from the user's directory,
     /// so that data must be stored there.
-    func refuse(absorbed: [String: String]) throws(PlanRefusal) {
+    func validate(absorbed: [String: String]) throws(PlanRefusal) {
         for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
             guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
             let home: String = spec.placement.home
@@ -54,7 +54,7 @@ struct BindOrigins {
     }
 
     /// Fills in the origins that are known before home hosts are chosen, and pins their volumes to those origin hosts.
-    mutating func settle(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomes) {
+    mutating func resolveOrigins(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomes) {
         absent = Set(workloads.flatMap(\.spec.mounts).compactMap(\.origin?.path)).sorted().filter {
             !$0.isEmpty && !draft.exists($0)
         }
@@ -80,7 +80,7 @@ struct BindOrigins {
     }
 
     /// Sets each origin whose host is `former` (by default, undecided) to the spec's home host.
-    static func complete(_ spec: inout WorkloadSpec, after former: String = "") {
+    static func defaultOriginsToHome(_ spec: inout WorkloadSpec, after former: String = "") {
         let home = spec.placement.home
         for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
             spec.mounts[index].origin?.host = home
@@ -102,7 +102,7 @@ struct BindOrigins {
     }
 
     /// Returns whether all other hosts answered the query for `path`, and none has it.
-    private func isNowhere(_ path: String) -> Bool {
+    private func isMissingOnAllHosts(_ path: String) -> Bool {
         owners?.hasUnknown == false && owners?.hosts[path] == nil
     }
 
@@ -126,7 +126,7 @@ struct BindOrigins {
                 } : former.origin
         }
         // The volume still exists although its deployment orders were removed, so its origin is the host that reports its location.
-        if mount.isBackedByImplicitVolume, isStored([volume]) {
+        if mount.isBackedByImplicitVolume, isStoredOnAnyHost([volume]) {
             let holder = view.hosts.map(\.hostStatus).first {
                 $0.details.lineages?[volume]?.location.isEmpty == false
             }
@@ -138,7 +138,7 @@ struct BindOrigins {
         }
         let group: HomeGroup = homes.group(of: workload.specWithDataVolumes)
         var host: String? = runningHost(of: mount, in: spec)
-        if host == nil { host = newHost(of: mount, in: spec, group, homes) }
+        if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
             // Mark the origin of an empty directory as optional, so that a home host without it is accepted, unless the file
             // selects that host for the directory.
@@ -147,13 +147,13 @@ struct BindOrigins {
             let isKnown: Bool =
                 mount.path.map {
                     $0.isWithin(path: spec.directory)
-                        || !isNamed && (draft.exists($0) || isNowhere($0))
+                        || !isNamed && (draft.exists($0) || isMissingOnAllHosts($0))
                 } ?? false
             origin?.isOptional = mount.isBackedByImplicitVolume && isKnown && !hasContent(mount, of: spec)
             return origin
         }
         origin?.host = host
-        let free: Bool = homes.hosts(of: group.volumes) == nil && !isStored(group.volumes)
+        let free: Bool = homes.hosts(of: group.volumes) == nil && !isStoredOnAnyHost(group.volumes)
         homes.recordHome(mount.isBackedByImplicitVolume ? [volume] : free ? group.volumes : [], on: host)
         return origin
     }
@@ -168,7 +168,7 @@ struct BindOrigins {
         return dataMounts[spec.qualifiedName(ofVolume: mount.volume)]
     }
 
-    private func isStored(_ volumes: [String]) -> Bool {
+    private func isStoredOnAnyHost(_ volumes: [String]) -> Bool {
         (view.hosts.map(\.hostStatus) + view.list.formerStatuses).contains { status in
             volumes.contains(where: status.volumes.contains) || !status.details.copies(of: volumes).isEmpty
         }
@@ -208,7 +208,7 @@ struct BindOrigins {
 
     /// Chooses the origin host of a new bind mount. This is the applying host, unless the file selects other hosts, only another
     /// host has the path, or the directory is empty and must follow other data.
-    private mutating func newHost(
+    private mutating func chooseOriginHost(
         of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomes
     ) -> String? {
         guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
@@ -224,7 +224,8 @@ struct BindOrigins {
             guard let owners = hosts(with: path) else { return nil }
             guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }
         }
-        guard fixed?.contains(here) ?? !isStored(group.volumes), status.duty == .open || fixed != nil else {
+        guard fixed?.contains(here) ?? !isStoredOnAnyHost(group.volumes), status.duty == .open || fixed != nil
+        else {
             return nil
         }
         guard case .missing(let isCreatable) = draft.state(of: path) else { return here }

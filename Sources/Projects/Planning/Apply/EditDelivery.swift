@@ -21,14 +21,14 @@ struct EditDelivery {
     /// - Parameters:
     ///   - specs: the specs, with their home hosts already chosen.
     ///   - checkout: returns the directory of the file that the command read for a spec.
-    func add(for specs: [WorkloadSpec], checkout: (WorkloadSpec) -> String?) throws(PlanRefusal) {
+    func planDeliveries(for specs: [WorkloadSpec], checkout: (WorkloadSpec) -> String?) throws(PlanRefusal) {
         var seen: Set<String> = []
         for spec in specs {
             for mount in spec.mounts where mount.role == .data {
                 let volume: String = spec.qualifiedName(ofVolume: mount.volume)
                 guard let directory = directory(of: mount, checkout: checkout(spec)),
                     seen.insert(volume).inserted,
-                    isElsewhere(volume, than: directory, home: spec.placement.home),
+                    isStoredElsewhere(volume, than: directory, home: spec.placement.home),
                     case let bind = RelocatedBindMount(
                         volume: volume, directory: directory, home: scope == .host ? "" : spec.placement.home,
                         workload: spec.workload),
@@ -43,7 +43,7 @@ struct EditDelivery {
     /// mount's origin host.
     private func directory(of mount: Mount, checkout: String?) -> String? {
         guard let origin = mount.origin, mount.path != nil else { return nil }
-        if scope == .host || origin.host == draft.facts.domain?.here && !origin.isOptional {
+        if scope == .host || origin.host == draft.facts.domain?.localHostName && !origin.isOptional {
             return origin.path
         }
         return checkout.flatMap { MountRoles.directory(ofBind: mount, in: $0) }
@@ -51,8 +51,10 @@ struct EditDelivery {
 
     /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true for this host's own
     /// volumes, which `BindEdits` examines itself.
-    private func isElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
-        guard scope == .domain, let domain = draft.facts.domain, home != domain.here else { return true }
+    private func isStoredElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
+        guard scope == .domain, let domain = draft.facts.domain, home != domain.localHostName else {
+            return true
+        }
         guard let record = domain.view.status(of: home)?.details.lineages?[volume], record.isMade else {
             return false
         }
@@ -70,7 +72,7 @@ struct EditDelivery {
         if !(edits.files + edits.differing).isEmpty { draft.volumesWithOtherFiles.insert(bind.volume) }
         // Don't reject the plan if the home host is down: the wait for this service fails anyway, and the project's other
         // services must not be blocked.
-        if edits.isUncompared { return }
+        if edits.couldNotCompare { return }
         guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
             throw .blockedEdits(edits, of: bind, mount)
         }
@@ -108,7 +110,7 @@ struct EditDelivery {
                 "note: \(bind.paths(of: edits.differing)) differs from the files of \(bind.service), which the service,"
                     + " a restore or another checkout has changed; see mesh volume edits \(bind.volume)")
         }
-        if edits.isUncompared {
+        if edits.couldNotCompare {
             lines.append(
                 "warning: the files in \(bind.directory) may differ from those of \(bind.service), and were not delivered: "
                     + edits.obstacle)
@@ -119,5 +121,5 @@ struct EditDelivery {
 
 extension RelocatedBindMount.Edits {
     /// Whether the volume's home host couldn't compare its files, and no file is known to have been edited.
-    fileprivate var isUncompared: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
+    fileprivate var couldNotCompare: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

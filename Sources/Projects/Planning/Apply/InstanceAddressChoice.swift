@@ -24,8 +24,9 @@ struct InstanceAddressChoice {
         self.applied = applied
     }
 
-    mutating func settle(_ workload: inout AppliedWorkload, after former: WorkloadSpec?, in scope: OrderScope)
-    {
+    mutating func assignAddressing(
+        _ workload: inout AppliedWorkload, after former: WorkloadSpec?, in scope: OrderScope
+    ) {
         let hosts: [ViewedHost] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
         let isSeveral: Bool = workload.spec.placement.mayHaveSeveralInstances && !workload.spec.schedule.isSet

@@ -89,14 +89,14 @@ package struct NetworkLinks {
     func addOrders(for neighbours: [WorkloadName], _ draft: PlanDraft) throws(PlanRefusal) {
         for name in neighbours {
             guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
-                case .run(var spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
+                case .run(var spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
                 let before = spec.decodedConfiguration
             else { continue }
             var after: WorkloadConfiguration = before
             try link(&after, in: spec.networks)
             guard after != before else { continue }
             let isSibling: Bool = members.contains { $0.workload.namespace == name.namespace }
-            guard isStopped || mayChange(spec, in: scope, draft),
+            guard isStopped || canReplaceOrder(spec, in: scope, draft),
                 scope == .host || draft.facts.mayOperate(name)
             else {
                 // Print no note for a job of the same project, because a finished job needs no link.
@@ -117,7 +117,7 @@ package struct NetworkLinks {
             // Preserve the stored previous order, so that `mesh rollback` still undoes the workload's own last change.
             order.former = .unchanged
             order.isUnstarted = draft.facts[scope]?.orders[name]?.isUnstarted == true
-            draft.place([order], in: scope)
+            draft.addOrders([order], in: scope)
             guard !isStopped, !spec.schedule.isSet else { continue }
             var state = AwaitedState(name, scope, .linked)
             state.version = spec.version(turn: turn)
@@ -127,7 +127,7 @@ package struct NetworkLinks {
 
     /// Returns whether the workload's deployment order can be safely replaced: false while a change may still be rolled back
     /// automatically, or if a new order would restart a program that has exited.
-    private func mayChange(_ spec: WorkloadSpec, in scope: OrderScope, _ draft: PlanDraft) -> Bool {
+    private func canReplaceOrder(_ spec: WorkloadSpec, in scope: OrderScope, _ draft: PlanDraft) -> Bool {
         guard let facts = draft.facts[scope],
             draft.formerOrder(of: spec.workload, in: scope)?.issuedAt
                 != facts.orders[spec.workload]?.fallbackTime

@@ -12,7 +12,7 @@ import SidecarProtocol
 import Workloads
 
 struct PortPublishing {
-    private enum Way {
+    private enum PublishingMethod {
         case gateway
         /// A port relay workload on every host opens the ports.
         case portRelay
@@ -31,7 +31,7 @@ struct PortPublishing {
     /// Returns the workload in the form used in its deployment order, followed by its port relay if it needs one.
     ///
     /// - Parameter former: the currently deployed spec.
-    func split(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
+    func splitOffPortRelay(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
         var workload: AppliedWorkload = applied
         // Publish a single-instance workload on every host, because clients reach the same instance through any of them.
         if !workload.spec.placement.mayHaveSeveralInstances {
@@ -44,7 +44,7 @@ struct PortPublishing {
         // A spec that was deployed on this host alone already has its ports in `published` instead of its config.
         let published = lines.isEmpty ? workload.spec.published : lines
         guard !published.isEmpty else { return [workload] }
-        let way = lines.isEmpty ? .gateway : way(of: workload, lines, after: former)
+        let way = lines.isEmpty ? .gateway : publishingMethod(of: workload, lines, after: former)
         guard way != .direct else { return [workload] }
         var inner = workload
         inner.configuration.publish.removeAll { $0.callee == nil }
@@ -58,8 +58,9 @@ struct PortPublishing {
 
     /// Chooses how to open the ports. Prefers the gateway, unless that would stop or restart a workload that uses an earlier
     /// release's method.
-    private func way(of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?) -> Way
-    {
+    private func publishingMethod(
+        of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?
+    ) -> PublishingMethod {
         let placement = workload.spec.placement
         var isSingle = scope == .host && placement.range?.most ?? 1 <= 1
         if case .number(2...) = placement.count { isSingle = false }
@@ -72,7 +73,7 @@ struct PortPublishing {
         guard isSingle else {
             // Keep the port relay if the policy allows it but not the gateway, because sidecars of earlier releases check the
             // policy under the gateway's own name.
-            return allows(name.portRelay, name, lines) && !allows(.gateway, name, lines)
+            return policyAllows(name.portRelay, name, lines) && !policyAllows(.gateway, name, lines)
                 ? .portRelay : .gateway
         }
         if let before = former.flatMap(draft.configuration),
@@ -83,11 +84,12 @@ struct PortPublishing {
         }
         // Open the ports directly if the policy doesn't allow clients by name alone. A rule may depend on the instance's version
         // or executable, which the gateway doesn't know.
-        return allows(.outsideClients, name, lines) ? .gateway : .direct
+        return policyAllows(.outsideClients, name, lines) ? .gateway : .direct
     }
 
     /// Returns whether the current policy allows `caller` to connect to `callee` on every port in `lines`.
-    private func allows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool {
+    private func policyAllows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool
+    {
         guard let policy = draft.policy else { return true }
         return lines.allSatisfy { line in
             let question = PolicyQuery(

@@ -14,7 +14,9 @@ struct ProjectDirectories {
 
     /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
     /// mount stays an ordinary bind mount.
-    mutating func settle(_ spec: inout WorkloadSpec, after current: WorkloadSpec?, in scope: OrderScope) {
+    mutating func attachArchives(
+        _ spec: inout WorkloadSpec, after current: WorkloadSpec?, in scope: OrderScope
+    ) {
         for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
             spec.mounts[index].files = files(of: mount, in: spec, after: current?.mount(like: mount)?.files)
         }
@@ -24,7 +26,7 @@ struct ProjectDirectories {
     private mutating func files(of mount: Mount, in spec: WorkloadSpec, after current: ProjectDirectory?)
         -> ProjectDirectory?
     {
-        guard let path = mount.path, let here = draft.facts.domain?.here else { return nil }
+        guard let path = mount.path, let here = draft.facts.domain?.localHostName else { return nil }
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchive? = draft.archive(of: path)

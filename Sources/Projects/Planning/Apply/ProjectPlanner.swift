@@ -28,13 +28,14 @@ struct ProjectPlanner {
         }
         let selected: Set<WorkloadName> = Set(workloads.map(\.spec.workload))
         for index in workloads.indices where options.ignoresMissingNeeds {
-            workloads[index].spec.needs = draft.reachable(workloads[index].spec.needs, starting: selected)
+            workloads[index].spec.needs = draft.satisfiableNeeds(
+                workloads[index].spec.needs, starting: selected)
         }
-        if options.lifecycle.stopTimeout != nil { try draft.refuseStopTimeout(of: selected.sorted()) }
+        if options.lifecycle.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: selected.sorted()) }
         if project.hasAlerts, facts.domain != nil, facts.operatorNames?.contains(.everything) != true {
             throw .alertsNeedManager
         }
-        try OwnedNames(draft).refuse(project.workloads.map(\.spec))
+        try NameOwnershipCheck(draft).validate(project.workloads.map(\.spec))
         try prepare(workloads)
         let kept: [WorkloadSpec] = workloads.map(\.spec).filter {
             options.keepsExisting && currentSpec(of: $0.workload) != nil
@@ -42,24 +43,24 @@ struct ProjectPlanner {
         workloads.removeAll { options.keepsExisting && currentSpec(of: $0.spec.workload) != nil }
         draft.addFiles(of: workloads.map(\.spec.workload), in: project)
         draft.add(.project(.keepSources))
-        try UnusedDirectories(draft).refuseMounts(of: workloads)
-        FormerDirectories(draft, isReceived: project.isReceived).settle(&workloads)
+        try StaleDirectoryCheck(draft).validateMounts(of: workloads)
+        BindDirectoryRetention(draft, isReceived: project.isReceived).retainDirectories(&workloads)
         var homes: VolumeHomes = try findHomes(of: &workloads)
         guard draft.openQuestions.isEmpty else { return }
 
         let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
         try NetworkLinks.linkSiblings(of: &workloads, besides: orphans, draft)
         var directories = ProjectDirectories(draft)
-        let parts: [Part] = split(workloads, &directories)
+        let parts: [ScopedWorkload] = scopedWorkloads(workloads, &directories)
         guard draft.openQuestions.isEmpty else { return }
         var rollout = Rollout(draft, options)
-        rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
+        rollout.computeGroupKeys(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
         for spec in StartDependency.sorted(kept, by: { $0 }) {
-            try rollout.keep(spec, in: scope(of: spec.workload))
+            try rollout.addKeepingSpec(spec, in: scope(of: spec.workload))
         }
         for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
         for scope in OrderScope.allCases {
-            try EditDelivery(draft, scope).add(for: rollout.specs(in: scope)) { spec in
+            try EditDelivery(draft, scope).planDeliveries(for: rollout.specs(in: scope)) { spec in
                 project.workloads.first { $0.spec.workload == spec.workload }?.spec.sourceDirectory
             }
         }
@@ -67,9 +68,9 @@ struct ProjectPlanner {
         try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
         // Send the directories before the deployment orders, because a host rejects a workload whose directory it lacks.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        let displaced: [WorkloadName] = orphans.filter { isInTheWay($0, of: workloads) }
+        let displaced: [WorkloadName] = orphans.filter { hasAddressConflict($0, of: workloads) }
         var cleanup: [PlannedOperation] = []
-        for operation in try removal(of: displaced) {
+        for operation in try removalOperations(of: displaced) {
             // Defer deleting the orphan's secrets and archives, because its replacement may need them but has no deployment order
             // that refers to them yet.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
@@ -77,13 +78,13 @@ struct ProjectPlanner {
         stopFormerWriters(of: rollout.newVolumes)
         removeRelays(replacedIn: parts)
         rollout.addOperations()
-        let waits: [PlannedOperation] = (options.awaitedNeeds + rollout.needsOfUnchanged).map {
+        let waits: [PlannedOperation] = (options.awaitedNeeds + rollout.dependenciesOfUnchanged).map {
             .awaitNeed($0, scope(of: $0.workload))
         }
         if !waits.isEmpty { draft.add(.unlessFailed(nil, subject: nil, waits)) }
-        finish(workloads)
+        addFinalOperations(workloads)
         draft.plan.operations += cleanup
-        let rest: [PlannedOperation] = try removal(of: orphans.filter { !displaced.contains($0) })
+        let rest: [PlannedOperation] = try removalOperations(of: orphans.filter { !displaced.contains($0) })
         if !rest.isEmpty { draft.add(.unlessFailed(nil, subject: nil, rest)) }
     }
 
@@ -99,13 +100,13 @@ struct ProjectPlanner {
         if project.isStaged { step(.project(.installFiles)) }
         if facts.couldJoin { step(.joinDomain) }
         if let docker = options.docker {
-            let move = try MoveInPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
+            let move = try DockerImportPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
             step(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
         }
         if options.invitations > 0 { step(.project(.invite(hosts: options.invitations))) }
 
         let operated: [AppliedWorkload] = workloads.filter { facts.mayOperate($0.spec.workload) }
-        noteOwn(workloads.map(\.spec.workload).filter { !facts.mayOperate($0) })
+        noteLocalOnlyWorkloads(workloads.map(\.spec.workload).filter { !facts.mayOperate($0) })
         guard !operated.isEmpty else { return }
         let names = Set(operated.map(\.spec.workload))
         let sharing = WorkloadSharing(names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
@@ -117,7 +118,7 @@ struct ProjectPlanner {
         if try sharing.addOperations() { step() }
     }
 
-    private func noteOwn(_ names: [WorkloadName]) {
+    private func noteLocalOnlyWorkloads(_ names: [WorkloadName]) {
         guard facts.domain != nil, !names.isEmpty else { return }
         guard facts.operatorNames == nil else {
             return draft.plan.notes.append(
@@ -128,7 +129,7 @@ struct ProjectPlanner {
         draft.plan.notes.append(
             "note: this host has no operator key, so the workloads run only here; apply them on a manager"
                 + " to let any host run them")
-        if let advice = draft.text(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
+        if let advice = draft.textAnswer(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
     }
 
     /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
@@ -144,8 +145,8 @@ struct ProjectPlanner {
         }
         if let domain = facts.domain, applied.contains(where: { !$0.mounts.isEmpty }) {
             var origins = BindOrigins(domain, applied: applied.map(\.workload), draft)
-            try origins.refuse(absorbed: project.absorbed)
-            origins.settle(&workloads, &homes)
+            try origins.validate(absorbed: project.absorbed)
+            origins.resolveOrigins(&workloads, &homes)
             homes.update(specs(of: workloads))
         }
         let volumes = Set(applied.flatMap(\.volumes))
@@ -156,25 +157,28 @@ struct ProjectPlanner {
     }
 
     /// A workload or its port relay, with the scope of its deployment order.
-    private struct Part {
+    private struct ScopedWorkload {
         let workload: AppliedWorkload
         let scope: OrderScope
     }
 
-    private func split(_ workloads: [AppliedWorkload], _ directories: inout ProjectDirectories) -> [Part] {
+    private func scopedWorkloads(_ workloads: [AppliedWorkload], _ directories: inout ProjectDirectories)
+        -> [ScopedWorkload]
+    {
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), draft)
         var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), draft)
-        var parts: [Part] = []
+        var parts: [ScopedWorkload] = []
         for var workload in StartDependency.sorted(workloads, by: \.spec) {
             let scope: OrderScope = scope(of: workload.spec.workload)
             let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
-            keys.settle(&workload.spec, after: current)
-            directories.settle(&workload.spec, after: current, in: scope)
-            addresses.settle(&workload, after: current, in: scope)
-            let carrying: AppliedWorkload = TravellingFiles(draft).added(to: workload, in: scope)
-            parts += PortPublishing(scope: scope, draft: draft).split(carrying, after: current).map {
-                Part(workload: $0, scope: scope)
-            }
+            keys.assignKey(&workload.spec, after: current)
+            directories.attachArchives(&workload.spec, after: current, in: scope)
+            addresses.assignAddressing(&workload, after: current, in: scope)
+            let carrying: AppliedWorkload = FileEmbedder(draft).withFilesAdded(to: workload, in: scope)
+            parts += PortPublishing(scope: scope, draft: draft).splitOffPortRelay(carrying, after: current)
+                .map {
+                    ScopedWorkload(workload: $0, scope: scope)
+                }
         }
         return parts
     }
@@ -185,7 +189,7 @@ struct ProjectPlanner {
         for scope in OrderScope.allCases where !taken.isEmpty {
             var orders: [PlannedOrder] = []
             for name in project.departed where scope == .host || facts.mayOperate(name) {
-                guard case .run(let spec, false, let turn)? = draft.subject(of: name, in: scope) else {
+                guard case .run(let spec, false, let turn)? = draft.plannedSubject(of: name, in: scope) else {
                     continue
                 }
                 let written: [String] =
@@ -204,26 +208,27 @@ struct ProjectPlanner {
                 orders.append(PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
                 draft.plan.notes.append("note: \(name) is stopped, since \(cause)")
             }
-            draft.place(orders, in: scope)
+            draft.addOrders(orders, in: scope)
             if !orders.isEmpty { draft.add(.awaitEnd(orders.map(\.name), scope)) }
         }
     }
 
     /// Removes the port relays of workloads that no longer publish ports, or that now open their ports directly.
-    private func removeRelays(replacedIn parts: [Part]) {
+    private func removeRelays(replacedIn parts: [ScopedWorkload]) {
         let kept = Set(parts.map(\.workload.spec.workload))
         for scope in OrderScope.allCases {
             let relays: [WorkloadName] = parts.filter {
                 $0.scope == scope && $0.workload.spec.published.isEmpty
             }
             .map(\.workload.spec.workload.portRelay)
-            .filter { !kept.contains($0) && draft.subject(of: $0, in: scope) != nil }
-            draft.place(relays.map { PlannedOrder($0, .remove($0), because: "no port needs it") }, in: scope)
+            .filter { !kept.contains($0) && draft.plannedSubject(of: $0, in: scope) != nil }
+            draft.addOrders(
+                relays.map { PlannedOrder($0, .remove($0), because: "no port needs it") }, in: scope)
             if !relays.isEmpty { draft.add(.awaitEnd(relays, scope)) }
         }
     }
 
-    private func finish(_ workloads: [AppliedWorkload]) {
+    private func addFinalOperations(_ workloads: [AppliedWorkload]) {
         var sources: [String: [WorkloadName]] = [:]
         for spec in workloads.map(\.spec) where scope(of: spec.workload) == .domain {
             guard let digest = spec.appliedSource?.digest,
@@ -240,9 +245,9 @@ struct ProjectPlanner {
 
     // MARK: Orphaned services
 
-    private func removal(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
+    private func removalOperations(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
         guard !orphans.isEmpty else { return [] }
-        return try draft.collect { () throws(PlanRefusal) in
+        return try draft.captureOperations { () throws(PlanRefusal) in
             try LifecyclePlanner(draft, options.lifecycle).down(orphans, volumes: [])
         }.map { operation in
             // Report orphans on standard error, because scripts parse standard output for the file's own services.
@@ -252,7 +257,7 @@ struct ProjectPlanner {
     }
 
     /// Returns whether an orphaned service holds a port or site address that one of the applied workloads needs.
-    private func isInTheWay(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
+    private func hasAddressConflict(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
         func claims(_ sites: [Site], _ lines: [Publication]) -> [Claim] {
             lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.claim) }
         }

@@ -62,7 +62,7 @@ struct Rollout {
 
     /// The changed dependencies that unchanged services must wait for. docker compose also waits for the dependencies of a
     /// service that keeps running, and fails if one of them is a job that fails.
-    var needsOfUnchanged: [StartDependency] {
+    var dependenciesOfUnchanged: [StartDependency] {
         guard options.lifecycle.followsCompose, options.starts else { return [] }
         let changed = Set(steps.filter { !$0.isSame }.map(\.name))
         let needs: [StartDependency] = steps.filter(\.isSame).flatMap(\.spec.needs)
@@ -75,11 +75,11 @@ struct Rollout {
 
     /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so those are chosen in
     /// a trial run before the first step.
-    mutating func joinProjects(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
+    mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
         var (specs, trial): ([WorkloadSpec], VolumeHomes) = (applied, homes)
         for index in specs.indices
         where specs[index].placement.data.isProtected || !specs[index].volumes.isEmpty {
-            try? settleHome(
+            try? assignHomeHost(
                 of: &specs[index], after: draft.spec(of: specs[index].workload, in: .domain), &trial)
         }
         groupKeys = draft.groupKeys(with: specs)
@@ -89,20 +89,20 @@ struct Rollout {
         throws(PlanRefusal)
     {
         var workload: AppliedWorkload = applied
-        let current: PlacementOrder.Subject? = draft.subject(of: applied.spec.workload, in: scope)
+        let current: PlacementOrder.Subject? = draft.plannedSubject(of: applied.spec.workload, in: scope)
         let old: WorkloadSpec? = current?.spec
         let isStopped: Bool = current?.isStopped == true
         let before: WorkloadConfiguration? = old.flatMap(draft.configuration)
         if scope == .domain {
-            try settleHome(of: &workload.spec, after: old, &homes)
-            if let old, let before, !old.compiled.isEmpty { workload.keepSpelling(of: old, before) }
+            try assignHomeHost(of: &workload.spec, after: old, &homes)
+            if let old, let before, !old.compiled.isEmpty { workload.keepDeployedPaths(of: old, before) }
         }
-        continueSettings(of: &workload, after: old, wasStopped: isStopped, in: scope)
+        carryOverSettings(of: &workload, after: old, wasStopped: isStopped, in: scope)
 
         var change = SpecChange(from: old, before, to: workload)
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
-        try draft.refuseUnenforcedRules(of: spec, after: specs(in: scope), in: scope)
+        try draft.requireEnforceableRules(of: spec, after: specs(in: scope), in: scope)
         // Add a new salt to force a new version if the `init` setting or the addresses changed, because the version doesn't cover them.
         let needsSalt: Bool =
             old.map { $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasOtherAddresses(than: $0) }
@@ -119,13 +119,15 @@ struct Rollout {
 
     /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
     /// from its file.
-    mutating func keep(_ applied: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+    mutating func addKeepingSpec(_ applied: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
         for name in [applied.workload, applied.workload.portRelay] {
-            guard let current = draft.subject(of: name, in: scope), var spec = current.spec else { continue }
+            guard let current = draft.plannedSubject(of: name, in: scope), var spec = current.spec else {
+                continue
+            }
             if name == applied.workload {
                 (spec.placement.count, spec.needs) = (applied.placement.count, applied.needs)
                 if current.isStopped, options.starts {
-                    spec = try EditedFiles(draft, scope, checkout: nil).refreshed(spec)
+                    spec = try EmbeddedFileRefresher(draft, scope, checkout: nil).refreshed(spec)
                 }
             }
             if current.isStopped { spec.updateClaimTimes(after: spec, wasStopped: true, at: claimTime) }
@@ -184,7 +186,9 @@ struct Rollout {
             || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasOtherAddresses) != true
     }
 
-    private func settleHome(of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomes)
+    private func assignHomeHost(
+        of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomes
+    )
         throws(PlanRefusal)
     {
         if spec.needsHome, let view = facts.domain?.view {
@@ -198,11 +202,11 @@ struct Rollout {
             }
         }
         if let key = groupKeys[spec.workload] { spec.placement.data.group = key }
-        BindOrigins.complete(&spec)
+        BindOrigins.defaultOriginsToHome(&spec)
     }
 
     /// Carries over the settings that depend on the workload's previous deployment.
-    private func continueSettings(
+    private func carryOverSettings(
         of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool, in scope: OrderScope
     ) {
         // Don't infer that a workload with data volumes is a job: a database may also set `restart: "no"`, and has to run
@@ -230,14 +234,14 @@ struct Rollout {
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
         return facts[scope]?.placer.staysUp(former.workload, in: scope)
-            ?? draft.flag(.lasts(former.workload, scope))
+            ?? draft.boolAnswer(.lasts(former.workload, scope))
     }
 
     /// Returns whether the workload has an exited instance to start again. A standalone host reruns a job at each apply, as
     /// docker compose does, whereas a domain runs it once per change.
     private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
-        return facts[scope]?.hasEndedInstance(
+        return facts[scope]?.hasExitedInstance(
             of: spec, includesJobs: scope == .host || options.lifecycle.followsCompose) == true
     }
 
@@ -255,13 +259,13 @@ struct Rollout {
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
             || old.needs != spec.needs || old.composeOrigin != spec.composeOrigin
-            || old.environment != spec.environment || hasMoved(from: old, to: spec)
+            || old.environment != spec.environment || hasSourcePathChanged(from: old, to: spec)
     }
 
     /// Returns whether this host previously applied the files from a different path. Identical files applied on another host
     /// don't count as a move.
-    private func hasMoved(from old: WorkloadSpec, to spec: WorkloadSpec) -> Bool {
-        let here: String? = facts.domain?.here
+    private func hasSourcePathChanged(from old: WorkloadSpec, to spec: WorkloadSpec) -> Bool {
+        let here: String? = facts.domain?.localHostName
         return old.source != spec.source && old.appliedSource?.host == here
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
@@ -275,13 +279,13 @@ struct Rollout {
             let running = facts[step.scope]?.placer.progress(of: step.name, in: step.scope).running,
             running.contains(where: { $0.claim.standing == .ready }),
             // The previous version can't be a fallback if it can no longer reach its data.
-            var old = try? RollbackPlanner(draft, step.scope).returning([(former, step.spec)]).first
+            var old = try? RollbackPlanner(draft, step.scope).rollbackSpecs([(former, step.spec)]).first
         else { return nil }
         // Pin the old image's digest in the fallback, because the image name now refers to the new image. Domain orders always
         // pin their images.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let isStored: Bool = old.imageNames.allSatisfy { name in
-                old.images[name].map { draft.flag(.hasImage(name, digest: $0)) } == true
+                old.images[name].map { draft.boolAnswer(.hasImage(name, digest: $0)) } == true
             }
             guard isStored else { return nil }
             old.statedLaunchVersion = old.launchVersion
@@ -300,7 +304,7 @@ struct Rollout {
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             for scope in OrderScope.allCases {
                 let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
-                draft.place(due.map(\.order), in: scope)
+                draft.addOrders(due.map(\.order), in: scope)
             }
             var members: [String: [WorkloadName]] = [:]
             for step in part where !options.starts {
@@ -313,12 +317,12 @@ struct Rollout {
                             : OutcomeText("already exists", json: "exists")))
             }
             for step in part where !idle.contains(step.name) && options.starts {
-                let wait: PlannedOperation = .awaitState(awaited(step, movable: movable))
+                let wait: PlannedOperation = .awaitState(awaitedState(step, movable: movable))
                 guard let set = step.set else {
                     draft.add(wait)
                     continue
                 }
-                draft.place([step.order], in: step.scope)
+                draft.addOrders([step.order], in: step.scope)
                 let order: PlannedOperation = draft.plan.operations.removeLast()
                 draft.add(.unlessFailed(members[set] ?? [], subject: step.name, [order, wait]))
                 members[set, default: []].append(step.name)
@@ -326,7 +330,7 @@ struct Rollout {
         }
     }
 
-    private func awaited(_ step: Step, movable: Set<WorkloadName>) -> AwaitedState {
+    private func awaitedState(_ step: Step, movable: Set<WorkloadName>) -> AwaitedState {
         var state = AwaitedState(step.name, step.scope, .applied(step.change, isSame: step.isSame))
         state.version = step.isSame && step.scope == .domain ? nil : step.spec.version(turn: step.turn)
         state.isChange =
@@ -335,7 +339,7 @@ struct Rollout {
         state.endsFallback = step.fallback != nil
         state.hasOtherFiles = !draft.volumesWithOtherFiles.isDisjoint(with: step.spec.volumes)
         if draft.defect != .skipsHealthWait {
-            state.follow(
+            state.applyOptions(
                 options.lifecycle, for: step.spec,
                 among: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
         }
@@ -350,7 +354,8 @@ struct Rollout {
     static func update(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
         var rollout = Rollout(draft)
         for spec in StartDependency.sorted(specs, by: { $0 }) {
-            guard case .run(let old, false, let turn)? = draft.subject(of: spec.workload, in: scope) else {
+            guard case .run(let old, false, let turn)? = draft.plannedSubject(of: spec.workload, in: scope)
+            else {
                 continue
             }
             var step = Step(scope: scope, spec: spec, turn: turn, change: .restart(["its image"]))
@@ -396,12 +401,12 @@ struct Rollout {
         let orders: [PlannedOrder] = group.members.map { member in
             var spec: WorkloadSpec = member.spec
             spec.setHome(to: next, among: domain.view.hosts)
-            BindOrigins.complete(&spec, after: group.home)
+            BindOrigins.defaultOriginsToHome(&spec, after: group.home)
             return PlannedOrder(
                 spec.workload, .run(spec, isStopped: false, turn: member.turn),
                 because: "rejected by its home host"
             )
         }
-        draft.place(orders, in: .domain, isAtomic: true)
+        draft.addOrders(orders, in: .domain, isAtomic: true)
     }
 }

@@ -41,7 +41,7 @@ package enum SpecChange: Equatable {
     }
 
     /// The description that `mesh apply --diff` prints.
-    var plan: String {
+    var previewText: String {
         switch self {
         case .new: "would be started"
         case .none: "nothing changes"

@@ -5,24 +5,25 @@ import Applications
 import Workloads
 
 extension AppliedWorkload {
-    mutating func keepSpelling(of standing: WorkloadSpec, _ standingConfiguration: WorkloadConfiguration) {
+    mutating func keepDeployedPaths(of standing: WorkloadSpec, _ standingConfiguration: WorkloadConfiguration)
+    {
         let before: [(program: String, image: ImageSettings)] = standingConfiguration.programImages
         let leader: String? = configuration.primaryProgram?.name
         func former(_ program: String) -> [Volume] {
             before.first { $0.program == program }?.image.volumes ?? []
         }
         configuration.image.volumes = configuration.image.volumes.map {
-            respelled($0, of: "", among: former(""), standing)
+            withDeployedPath($0, of: "", among: former(""), standing)
         }
         for (index, program) in configuration.programs.enumerated() {
             let name: String = program.name == leader ? "" : program.name
             configuration.programs[index].image.volumes = program.image.volumes.map {
-                respelled($0, of: name, among: former(name), standing)
+                withDeployedPath($0, of: name, among: former(name), standing)
             }
         }
     }
 
-    private mutating func respelled(
+    private mutating func withDeployedPath(
         _ volume: Volume, of program: String, among former: [Volume], _ standing: WorkloadSpec
     ) -> Volume {
         guard let old = former.first(where: { $0.target == volume.target }),

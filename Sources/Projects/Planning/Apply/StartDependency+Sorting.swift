@@ -23,7 +23,9 @@ extension StartDependency {
     }
 
     /// Groups workloads into levels in shutdown order: no workload is a dependency of one in the same or a later level.
-    package static func endLevels(of names: [WorkloadName], among specs: [WorkloadSpec]) -> [[WorkloadName]] {
+    package static func shutdownLevels(of names: [WorkloadName], among specs: [WorkloadSpec])
+        -> [[WorkloadName]]
+    {
         var depths: [WorkloadName: Int] = [:]
         for spec in sorted(specs, by: { $0 }) {
             depths[spec.workload] = spec.needs.compactMap { depths[$0.workload].map { $0 + 1 } }.max() ?? 0

@@ -43,14 +43,14 @@ struct WorkloadSharing {
     @discardableResult
     func addOperations() throws(PlanRefusal) -> Bool {
         guard !orders.isEmpty else { return false }
-        shareDuty()
+        shareHostSettings()
         var planned: [PlannedOrder] = []
         for order in orders {
-            for var part in try shared(order.subject) {
+            for var part in try domainOrders(order.subject) {
                 // Transfer the previous deployment order too, so that `mesh rollback` keeps working.
                 if draft.facts.own.orders[part.name] != nil,
                     let former = draft.formerOrder(of: part.name, in: .host),
-                    let subject = try shared(former.subject).first?.subject
+                    let subject = try domainOrders(former.subject).first?.subject
                 {
                     part.former = .earlier(subject, issuedAt: former.issuedAt)
                 }
@@ -66,24 +66,25 @@ struct WorkloadSharing {
             spec.placement.data.group = keys[order.name] ?? ""
             planned[index].subject = .run(spec, isStopped: isStopped, turn: turn)
         }
-        draft.place(planned, in: .domain)
+        draft.addOrders(planned, in: .domain)
         return true
     }
 
     /// Transfers to the domain the labels and the scheduling status (`duty`) that this host had while it was standalone.
-    private func shareDuty() {
+    private func shareHostSettings() {
         guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
             status.duty != .open || !status.labels.isEmpty,
             draft.facts.operatorNames?.contains(.everything) == true
         else { return }
-        let labels: [String: String] = (domain.view.status(of: domain.here)?.labels ?? [:])
+        let labels: [String: String] = (domain.view.status(of: domain.localHostName)?.labels ?? [:])
             .merging(status.labels) { old, _ in old }
-        draft.add(.placeHost(domain.here, duty: status.duty.rawValue, labels: labels, .domain))
+        draft.add(.placeHost(domain.localHostName, duty: status.duty.rawValue, labels: labels, .domain))
         draft.add(
-            .placeHost(domain.here, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
+            .placeHost(
+                domain.localHostName, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
     }
 
-    private func shared(_ subject: PlacementOrder.Subject) throws(PlanRefusal) -> [PlannedOrder] {
+    private func domainOrders(_ subject: PlacementOrder.Subject) throws(PlanRefusal) -> [PlannedOrder] {
         guard case .run(let spec, let isStopped, let turn) = subject, let domain = draft.facts.domain else {
             return []
         }
@@ -97,15 +98,15 @@ struct WorkloadSharing {
         let parts: [AppliedWorkload] =
             IdentityPattern.meshOwn.matches(spec.workload)
             ? [workload]
-            : PortPublishing(scope: .domain, draft: draft).split(
-                TravellingFiles(draft).added(to: workload, in: .domain), after: nil)
+            : PortPublishing(scope: .domain, draft: draft).splitOffPortRelay(
+                FileEmbedder(draft).withFilesAdded(to: workload, in: .domain), after: nil)
         return parts.map { part in
             var adopted: WorkloadSpec = draft.salted(
                 part.spec(continuing: part.spec.workload == spec.workload ? spec : nil))
             if adopted.needsHome {
                 adopted.placement.isExclusive = true
-                adopted.setHome(to: domain.here, among: domain.view.hosts)
-                BindOrigins.complete(&adopted)
+                adopted.setHome(to: domain.localHostName, among: domain.view.hosts)
+                BindOrigins.defaultOriginsToHome(&adopted)
             }
             return PlannedOrder(
                 adopted.workload, .run(adopted, isStopped: isStopped, turn: turn),

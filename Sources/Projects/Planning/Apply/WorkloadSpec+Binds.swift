@@ -2,23 +2,23 @@ import Applications
 import Workloads
 
 extension WorkloadSpec {
-    package var sourceDirectory: String { MountRoles.whole("..", in: source) }
+    package var sourceDirectory: String { MountRoles.absolutePath("..", in: source) }
 
     /// Returns one of this spec's paths relative to the directory of the spec's source file.
     private func pathInProject(_ path: String) -> String {
-        MountRoles.relative(MountRoles.whole(path, in: directory), to: sourceDirectory)
+        MountRoles.relativePath(MountRoles.absolutePath(path, in: directory), to: sourceDirectory)
     }
 
     /// Returns whether this spec's bind mount `own` corresponds to `path` in the project directory `project`, which may be
     /// another checkout.
     package func isSameBind(_ own: String, as path: String, in project: String) -> Bool {
-        // Compare volume names, because a deployment order may keep the paths of an earlier checkout (see `keepSpelling`).
+        // Compare volume names, because a deployment order may keep the paths of an earlier checkout (see `keepDeployedPaths`).
         let isSameData: Bool = mounts.contains { mount in
             mount.path == own && path.hasSuffix(mount.subpath)
                 && mount.volume
                     == MountRoles.volumeName(ofBind: String(path.dropLast(mount.subpath.count)), in: project)
         }
-        return isSameData || MountRoles.whole(own, in: directory) == path
-            || pathInProject(own) == MountRoles.relative(path, to: project)
+        return isSameData || MountRoles.absolutePath(own, in: directory) == path
+            || pathInProject(own) == MountRoles.relativePath(path, to: project)
     }
 }

@@ -5,7 +5,7 @@ import Workloads
 
 /// A compose project for which a host has deployment orders, data or an identity record.
 package struct KnownProject: Hashable {
-    package enum Evidence: String {
+    package enum IdentitySource: String {
         /// This release has recorded the identity.
         case recorded
         /// The project's name was inferred from the deployment orders of an earlier release.
@@ -15,7 +15,7 @@ package struct KnownProject: Hashable {
     }
 
     package var identity: ProjectIdentity
-    package var evidence: Evidence
+    package var evidence: IdentitySource
     /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, or is on
     /// another machine.
     package var directories: [String] = []
@@ -26,7 +26,7 @@ package struct KnownProject: Hashable {
     /// Whether `mesh eject` or a failed import has left the project in docker since it was last applied.
     package var isEjected: Bool = false
 
-    package init(_ identity: ProjectIdentity, _ evidence: Evidence) {
+    package init(_ identity: ProjectIdentity, _ evidence: IdentitySource) {
         self.identity = identity
         self.evidence = evidence
     }
@@ -53,7 +53,8 @@ package struct KnownProject: Hashable {
         let candidates: [String] = spec.networks.filter { !$0.isNamed }.map(\.network).flatMap { network in
             network.indices.filter { network[$0] == "_" }.reversed().map { String(network[..<$0]) }
         }
-        guard let name = candidates.first(where: { ProgramName.label($0) == spec.workload.namespace }) else {
+        guard let name = candidates.first(where: { ProgramName.sanitized($0) == spec.workload.namespace })
+        else {
             return nil
         }
         let directory: String? = spec.sourceDirectory.split(separator: "/").last.map(String.init)
@@ -70,7 +71,7 @@ package struct KnownProject: Hashable {
         guard evidence == .namespace else { return ProjectIdentity.name(of: identity.writtenName) == name }
         // Accept the normalized name too, because earlier releases used it for projects sent over ssh.
         return [
-            ProgramName.label(writtenName), ProgramName.label(name),
+            ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
             ProjectChoice.separateNamespace(for: name),
         ]
         .contains(identity.namespace)

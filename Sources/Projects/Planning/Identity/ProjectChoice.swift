@@ -15,7 +15,7 @@ import Workloads
 
 package struct ProjectChoice {
     /// A candidate name and directory for the project, from one interpretation of its path.
-    package struct Reading {
+    package struct Candidate {
         package let name: String
         /// The project's directory. Nil if the name is explicit, and so refers to the same project in every directory.
         package let directory: String?
@@ -29,9 +29,9 @@ package struct ProjectChoice {
     private let writtenName: String
     package let typedDirectory: String?
     /// The name and directory with all symbolic links resolved, or nil if the path has no links.
-    package var resolved: Reading?
+    package var resolved: Candidate?
     /// The candidates for the other directories in `releases`, if a symbolic link points into that directory.
-    package var otherReleases: [Reading] = []
+    package var otherReleases: [Candidate] = []
     /// The target of the symbolic link that gives the project its name, or nil if the name is explicit.
     package var linkTarget: String?
     /// The project's name without the variables that earlier releases ignored, or nil if none of them is set.
@@ -45,7 +45,7 @@ package struct ProjectChoice {
     }
 
     /// Returns whether this recorded identity determines the project, regardless of which other projects exist.
-    package func isSettled(by recorded: ProjectIdentity) -> Bool {
+    package func isDetermined(by recorded: ProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
@@ -71,20 +71,22 @@ package struct ProjectChoice {
             $0.identity.name == name
                 && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
                 || $0.wasCreated(as: writtenName)
-                || $0.identity.namespace == name && name != ProgramName.label($0.identity.writtenName)
+                || $0.identity.namespace == name && name != ProgramName.sanitized($0.identity.writtenName)
         }
         let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
         if !mayBeOwn, let found = try earlierProject(read: otherReleases, among: projects) { return found }
         // Over ssh the match is ambiguous, because no record says whether this symbolic link refers to an earlier project or to a
         // later one named after the link.
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
-        if mayBeOwn, try earlierProject(read: otherReleases, among: aliases) != nil { throw ambiguity(named) }
-        if let found = try choose(among: named, createdAs: writtenName) {
-            try refuseOtherLetters(of: found)
-            return continuing(found, as: writtenName)
+        if mayBeOwn, try earlierProject(read: otherReleases, among: aliases) != nil {
+            throw ambiguityError(named)
         }
-        try refuseEarlierVersions(among: projects)
-        try refuseNamesake(among: projects)
+        if let found = try choose(among: named, createdAs: writtenName) {
+            try rejectNameCollision(of: found)
+            return updatedIdentity(found, as: writtenName)
+        }
+        try rejectRetargetedLink(among: projects)
+        try rejectChangedProjectName(among: projects)
 
         var identity = ProjectIdentity(writtenName: writtenName)
         if projects.contains(where: { $0.isInUse && $0.identity.namespace == identity.namespace }) {
@@ -95,13 +97,14 @@ package struct ProjectChoice {
 
     static func separateNamespace(for name: String) -> String {
         let suffix: String = "-" + SHA256.hash(Array(name.utf8)).prefix(3).hex
-        return ProgramName.label(
-            String(ProgramName.label(name).prefix(Limits.nameBytesMaximum - suffix.count)))
+        return ProgramName.sanitized(
+            String(ProgramName.sanitized(name).prefix(Limits.nameBytesMaximum - suffix.count)))
             + suffix
     }
 
     /// Returns the project that an earlier release created from a symbolic link's target, if any.
-    private func earlierProject(read readings: [Reading], among projects: [KnownProject]) throws(PlanRefusal)
+    private func earlierProject(read readings: [Candidate], among projects: [KnownProject])
+        throws(PlanRefusal)
         -> ProjectIdentity?
     {
         var found: [(project: KnownProject, writtenName: String)] = []
@@ -115,9 +118,9 @@ package struct ProjectChoice {
                 found.append((project, reading.name))
             }
         }
-        guard found.count <= 1 else { throw ambiguity(found.map(\.project)) }
+        guard found.count <= 1 else { throw ambiguityError(found.map(\.project)) }
         return found.first.map {
-            var identity: ProjectIdentity = continuing($0.project, as: $0.writtenName)
+            var identity: ProjectIdentity = updatedIdentity($0.project, as: $0.writtenName)
             identity.name = name
             return identity
         }
@@ -129,29 +132,29 @@ package struct ProjectChoice {
     {
         guard matches.count > 1 else { return matches.first }
         if let usual = matches.first(where: {
-            $0.identity.namespace == ProgramName.label(spelling) && $0.isInUse
+            $0.identity.namespace == ProgramName.sanitized(spelling) && $0.isInUse
         }) {
             return usual
         }
         let used: [KnownProject] = matches.filter(\.isInUse)
-        guard used.count <= 1 else { throw ambiguity(used) }
+        guard used.count <= 1 else { throw ambiguityError(used) }
         return used.first ?? matches[0]
     }
 
-    private func continuing(_ project: KnownProject, as spelling: String) -> ProjectIdentity {
+    private func updatedIdentity(_ project: KnownProject, as spelling: String) -> ProjectIdentity {
         var identity: ProjectIdentity = project.identity
         let isOwnSpelling: Bool =
             project.evidence == .namespace || identity.writtenName.lowercased() == spelling.lowercased()
         guard project.evidence != .recorded, isOwnSpelling else { return identity }
         identity.name = ProjectIdentity.name(of: spelling)
         let isNormalized: Bool =
-            identity.namespace == ProgramName.label(identity.name)
-            && identity.namespace != ProgramName.label(spelling)
+            identity.namespace == ProgramName.sanitized(identity.name)
+            && identity.namespace != ProgramName.sanitized(spelling)
         identity.writtenName = isNormalized ? identity.name : spelling
         return identity
     }
 
-    private func ambiguity(_ projects: [KnownProject]) -> PlanRefusal {
+    private func ambiguityError(_ projects: [KnownProject]) -> PlanRefusal {
         let names: [String] = projects.map { ProjectIdentity.name(of: $0.identity.writtenName) }.sorted()
         return .invalid(
             "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
@@ -161,9 +164,9 @@ package struct ProjectChoice {
 
     /// Throws if two different names normalize to the same one. For example, compose turns both `магазин-prod` and `склад-prod`
     /// into `prod`, and they may be two projects or one that was renamed.
-    private func refuseOtherLetters(of project: KnownProject) throws(PlanRefusal) {
-        let own: String = ProjectIdentity(writtenName: writtenName).foreignLetters
-        let other: String = project.identity.foreignLetters
+    private func rejectNameCollision(of project: KnownProject) throws(PlanRefusal) {
+        let own: String = ProjectIdentity(writtenName: writtenName).nonASCIILetters
+        let other: String = project.identity.nonASCIILetters
         guard project.isInUse, !project.identity.isAlias, !own.isEmpty, !other.isEmpty, own != other else {
             return
         }
@@ -177,10 +180,10 @@ package struct ProjectChoice {
 
     /// Throws if the symbolic link may have been retargeted from an existing project, such as from `crm-1.0` to `crm-1.1`. That
     /// project may also be unrelated, so the user has to decide.
-    private func refuseEarlierVersions(among projects: [KnownProject]) throws(PlanRefusal) {
+    private func rejectRetargetedLink(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }
-        func stem(_ name: String) -> String { ProgramName.label("a" + name).filter(\.isLetter) }
-        let parent: String = MountRoles.whole("..", in: linkTarget)
+        func stem(_ name: String) -> String { ProgramName.sanitized("a" + name).filter(\.isLetter) }
+        let parent: String = MountRoles.absolutePath("..", in: linkTarget)
         let names: [String] = projects.filter { project in
             project.isInUse && project.identity.followsLinks && !project.identity.isAlias
                 && project.mayComeFrom(parent)
@@ -196,7 +199,7 @@ package struct ProjectChoice {
     }
 
     /// Throws if an earlier release resolved this same command to a different project, whose data the user may expect.
-    private func refuseNamesake(among projects: [KnownProject]) throws(PlanRefusal) {
+    private func rejectChangedProjectName(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let former = nameWithoutVariables.map(ProjectIdentity.name),
             projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
         else { return }

@@ -20,12 +20,12 @@ struct LifecyclePlanner {
     func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
         let groups: [[WorkloadName]] = try selection.groups + wholeWorkloads(for: change, selection)
         let scopes: [OrderScope: [WorkloadName]] =
-            selection.scope.map { [$0: groups.flatMap { $0 }] } ?? divide(groups, for: change)
+            selection.scope.map { [$0: groups.flatMap { $0 }] } ?? groupByScope(groups, for: change)
         let grouped = Set(groups.filter { $0.count > 1 }.joined())
         for scope in OrderScope.allCases {
             guard let names = scopes[scope], !names.isEmpty else { continue }
-            if scope == .domain { try refuseForbidden(names) }
-            if scope == .domain, options.stopTimeout != nil { try draft.refuseStopTimeout(of: names) }
+            if scope == .domain { try requireOperatorKey(names) }
+            if scope == .domain, options.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: names) }
             switch change {
             case .stop: stop(names, in: scope)
             case .remove: remove(names, in: scope)
@@ -40,22 +40,23 @@ struct LifecyclePlanner {
         guard !existing.isEmpty else {
             throw .invalid("there is no service to start", fix: "create the services with mesh up -d")
         }
-        let scopes: [OrderScope: [WorkloadName]] = divide(existing.map { [$0] }, for: .restart)
+        let scopes: [OrderScope: [WorkloadName]] = groupByScope(existing.map { [$0] }, for: .restart)
         for scope in OrderScope.allCases {
             let due: [WorkloadName] = (scopes[scope] ?? []).filter { name in
-                guard case .run(let spec, let isStopped, _)? = draft.subject(of: name, in: scope) else {
+                guard case .run(let spec, let isStopped, _)? = draft.plannedSubject(of: name, in: scope)
+                else {
                     return false
                 }
                 return isStopped
-                    || facts[scope]?.hasEndedInstance(of: spec, includesJobs: named.contains(name)) == true
+                    || facts[scope]?.hasExitedInstance(of: spec, includesJobs: named.contains(name)) == true
             }
-            if scope == .domain { try refuseForbidden(due) }
+            if scope == .domain { try requireOperatorKey(due) }
             // In host scope, repeating the deployment order starts only the exited instances, so a new run number isn't always needed.
             try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
             for name in scopes[scope] ?? [] where !due.contains(name) {
-                guard options.awaitsHealth || isOnSilentHost(name, in: scope) else { continue }
+                guard options.awaitsHealth || isOnUnreachableHost(name, in: scope) else { continue }
                 if let spec = draft.spec(of: name, in: scope) {
                     draft.addWaits(for: spec, in: scope, .restarted, options, among: facts.specs)
                 }
@@ -64,7 +65,7 @@ struct LifecyclePlanner {
     }
 
     func down(_ names: [WorkloadName], volumes: [String]) throws(PlanRefusal) {
-        let own: [String] = volumes.filter { draft.flag(.hasVolume($0)) }
+        let own: [String] = volumes.filter { draft.boolAnswer(.hasVolume($0)) }
         for host in facts.domain?.view.hosts.map(\.hostStatus) ?? [] {
             guard let title = volumes.first(where: { !own.contains($0) && host.volumes.contains($0) }) else {
                 continue
@@ -73,15 +74,15 @@ struct LifecyclePlanner {
                 "cannot remove volumes from here: \(title) is on \(host.host), and nothing was changed",
                 fix: "run mesh down, and then on that host: mesh volume remove \(title)")
         }
-        if draft.defect != .refusesLate { try refuseUsers(of: own, besides: Set(names)) }
-        endRuns()
+        if draft.defect != .refusesLate { try requireNoUsers(of: own, besides: Set(names)) }
+        stopOneOffRuns()
         try plan(.remove, WorkloadSelection(names.filter(exists)))
         // Also wait for workloads that an interrupted command has removed, because their programs may still be stopping.
         for scope in OrderScope.allCases {
             let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
         }
-        for name in names where !exists(name) && isOnSilentHost(name, in: .domain) {
+        for name in names where !exists(name) && isOnUnreachableHost(name, in: .domain) {
             draft.add(.confirmEnd(name, .domain, report: .removed))
         }
         let unasked: [String] =
@@ -92,7 +93,7 @@ struct LifecyclePlanner {
         draft.add(.project(.removeData(own + unasked)))
     }
 
-    private func isOnSilentHost(_ name: WorkloadName, in scope: OrderScope) -> Bool {
+    private func isOnUnreachableHost(_ name: WorkloadName, in scope: OrderScope) -> Bool {
         facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) } == true
     }
 
@@ -101,7 +102,7 @@ struct LifecyclePlanner {
         options.endsRunsIn == namespace ? [] : draft.runs(in: namespace).all
     }
 
-    func endRuns() {
+    func stopOneOffRuns() {
         guard let namespace = options.endsRunsIn else { return }
         let runs: OneOffRuns = draft.runs(in: namespace)
         if !runs.all.isEmpty {
@@ -144,7 +145,7 @@ struct LifecyclePlanner {
     }
 
     /// Groups the workloads by the scope of the deployment order to change: this host's or the domain's.
-    private func divide(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
+    private func groupByScope(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
         [WorkloadName]]
     {
         func isOfDomain(_ name: WorkloadName) -> Bool {
@@ -171,7 +172,7 @@ struct LifecyclePlanner {
         return scopes
     }
 
-    private func refuseForbidden(_ names: [WorkloadName]) throws(PlanRefusal) {
+    private func requireOperatorKey(_ names: [WorkloadName]) throws(PlanRefusal) {
         if let name = names.first(where: { !facts.mayOperate($0) }) {
             throw .noOperatorKey(for: name.description)
         }
@@ -179,7 +180,7 @@ struct LifecyclePlanner {
 
     /// Throws if one of the volumes is in use by a one-off run, or by a service that isn't being removed, such as one of another
     /// profile or file.
-    private func refuseUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
+    private func requireNoUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
         for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
             for work in scope.view.list.works where work.shouldRun && !names.contains(work.workload) {
                 guard let title = work.volumes.first(where: volumes.contains),
@@ -201,17 +202,17 @@ struct LifecyclePlanner {
 
     // MARK: Deployment orders
 
-    private func levels(of names: [WorkloadName]) -> [[WorkloadName]] {
+    private func shutdownLevels(of names: [WorkloadName]) -> [[WorkloadName]] {
         guard draft.defect != .stopsAtOnce, options.stopTimeout?.nanoseconds != 0 else { return [names] }
         let namespaces = Set(names.map(\.namespace))
         let specs: [WorkloadSpec] = facts.specs.map {
-            namespaces.contains($0.workload.namespace) ? withAllNeeds($0) : $0
+            namespaces.contains($0.workload.namespace) ? withAllDependencies($0) : $0
         }
-        return StartDependency.endLevels(of: names, among: specs)
+        return StartDependency.shutdownLevels(of: names, among: specs)
     }
 
     /// Returns the spec with all dependencies restored from its config, because a start without dependencies omits them from the spec.
-    private func withAllNeeds(_ given: WorkloadSpec) -> WorkloadSpec {
+    private func withAllDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
         spec.needs = needs
@@ -223,11 +224,11 @@ struct LifecyclePlanner {
         names.flatMap { [$0.portRelay, $0] }
     }
 
-    private func end(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
+    private func addStopOrders(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
         let orders: [PlannedOrder] = withRelays(names).compactMap { name in
             // Stop an already stopped workload again in two cases: to turn a pause into a permanent stop, or to apply a timeout
             // to a shutdown that an earlier command started.
-            guard case .run(let spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
+            guard case .run(let spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
                 !isStopped || facts[scope]?.orders[name]?.isPause == true
                     || options.stopTimeout != nil && facts[scope]?.assignments[name] != nil
@@ -236,12 +237,12 @@ struct LifecyclePlanner {
             order.stopTimeout = options.stopTimeout
             return order
         }
-        draft.place(orders, in: scope)
+        draft.addOrders(orders, in: scope)
         draft.add(.awaitEnd(withRelays(names), scope))
     }
 
     private func stop(_ names: [WorkloadName], in scope: OrderScope) {
-        for level in levels(of: names) { end(level, in: scope, because: "stop") }
+        for level in shutdownLevels(of: names) { addStopOrders(level, in: scope, because: "stop") }
         for name in names {
             draft.add(.confirmEnd(name, scope, report: OutcomeText("stopped", json: "has ended")))
         }
@@ -250,16 +251,16 @@ struct LifecyclePlanner {
     /// Removes workloads. Dependents are at first only stopped, so that their names still exist if the command has to be repeated.
     private func remove(_ names: [WorkloadName], in scope: OrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
-        for level in levels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
+        for level in shutdownLevels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
             // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
-            end(readable, in: scope, because: "stop before its dependencies")
+            addStopOrders(readable, in: scope, because: "stop before its dependencies")
         }
         // Issue a removal even without a known deployment order, because this host has no order for an orphan on other hosts.
         let orders: [PlannedOrder] = names.flatMap { name in
-            (draft.subject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
+            (draft.plannedSubject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
         }.map { PlannedOrder($0, .remove($0), because: "remove") }
-        draft.place(orders, in: scope, isAtomic: true)
+        draft.addOrders(orders, in: scope, isAtomic: true)
         draft.add(.awaitEnd(withRelays(names), scope))
         draft.add(.removeFiles(specs))
         for name in names { draft.add(.confirmEnd(name, scope, report: .removed)) }
@@ -277,15 +278,16 @@ struct LifecyclePlanner {
         throws(PlanRefusal)
     {
         let specs: [WorkloadSpec] = StartDependency.sorted(
-            names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
+            names.compactMap { draft.spec(of: $0, in: scope).map(withAllDependencies) }
         ) { $0 }
-        try EditDelivery(draft, scope).add(for: specs, checkout: checkout)
-        for spec in specs { try refuseMovedProject(of: spec, in: scope) }
+        try EditDelivery(draft, scope).planDeliveries(for: specs, checkout: checkout)
+        for spec in specs { try requireProjectDirectory(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []
         for name in specs.map(\.workload) {
             for part in [name.portRelay, name] {
-                guard case .run(var spec, let isStopped, let turn)? = draft.subject(of: part, in: scope),
+                guard
+                    case .run(var spec, let isStopped, let turn)? = draft.plannedSubject(of: part, in: scope),
                     isStopped || part == name
                 else { continue }
                 if isStopped {
@@ -293,10 +295,11 @@ struct LifecyclePlanner {
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
                 if options.followsCompose, part == name {
-                    spec.needs = draft.reachable(withAllNeeds(spec).needs, starting: starting)
+                    spec.needs = draft.satisfiableNeeds(withAllDependencies(spec).needs, starting: starting)
                 }
                 if part == name {
-                    spec = try EditedFiles(draft, scope, checkout: checkout(of: spec)).refreshed(spec)
+                    spec = try EmbeddedFileRefresher(draft, scope, checkout: checkout(of: spec)).refreshed(
+                        spec)
                 }
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
                 var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
@@ -305,7 +308,7 @@ struct LifecyclePlanner {
                 orders.append(order)
             }
         }
-        draft.place(orders, in: scope)
+        draft.addOrders(orders, in: scope)
         let all: [WorkloadSpec] = facts.specs
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
@@ -320,7 +323,7 @@ struct LifecyclePlanner {
 
     /// Throws if the project's directory no longer exists, as after a rename, because a restart would stop the service and then
     /// fail to find its bind mounts.
-    private func refuseMovedProject(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+    private func requireProjectDirectory(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
         let directory: String = spec.sourceDirectory
         let binds: [String] =
             scope == .host
@@ -328,7 +331,7 @@ struct LifecyclePlanner {
                 if case .path(let path) = $0.source { path } else { nil }
             }
             : spec.mounts.compactMap(\.origin).filter {
-                $0.host == facts.domain?.here && $0.host == spec.placement.home
+                $0.host == facts.domain?.localHostName && $0.host == spec.placement.home
             }.map(\.path)
         guard let bind = binds.first(where: { $0.isWithin(path: directory) }), !draft.exists(directory) else {
             return
@@ -350,7 +353,7 @@ extension PlanDraft {
         // disk. If the workload was created without being started, the earlier command has already created that directory.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
-                && (makesDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
+                && (willCreateDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
         }
     }
 
@@ -360,10 +363,10 @@ extension PlanDraft {
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []
     ) {
         var state = AwaitedState(spec.workload, scope, reason)
-        state.follow(options, for: spec, among: others)
+        state.applyOptions(options, for: spec, among: others)
         if case .restarted = reason { acceptReplacedDirectories(of: spec, for: &state) }
         add(.awaitState(state))
-        if spec.published.isEmpty, subject(of: spec.workload.portRelay, in: scope) != nil {
+        if spec.published.isEmpty, plannedSubject(of: spec.workload.portRelay, in: scope) != nil {
             add(.awaitState(AwaitedState(spec.workload.portRelay, scope, .restarted)))
         }
     }

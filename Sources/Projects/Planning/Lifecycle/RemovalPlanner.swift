@@ -27,7 +27,7 @@ struct RemovalPlanner {
     private var facts: DomainFacts { draft.facts }
     private var namespace: String { names.first?.namespace ?? "" }
     private var otherHosts: [ViewedHost] {
-        facts.domain?.view.hosts.filter { $0.hostStatus.host != facts.domain?.here } ?? []
+        facts.domain?.view.hosts.filter { $0.hostStatus.host != facts.domain?.localHostName } ?? []
     }
 
     init(_ draft: PlanDraft, _ names: [WorkloadName], _ options: LifecycleOptions) {
@@ -43,7 +43,7 @@ struct RemovalPlanner {
         )
         if data.removesAnonymous, !specs.isEmpty {
             early.removesImageVolumes = true
-            early.removedVolumes = unused(
+            early.removedVolumes = unusedVolumes(
                 specs.flatMap { spec in
                     spec.mounts.filter { $0.source == .image }.map { spec.qualifiedName(ofVolume: $0.volume) }
                 })
@@ -51,11 +51,13 @@ struct RemovalPlanner {
         // Treat an anonymous volume with copies or backups like a named one, because those settings show that it should be kept.
         let protected = Set(specs.filter(\.placement.data.isProtected).flatMap(\.volumes))
         last.removedVolumes =
-            unused(data.volumes + (data.removesAnonymous ? data.anonymousVolumes : [])) + early.removedVolumes
+            unusedVolumes(data.volumes + (data.removesAnonymous ? data.anonymousVolumes : []))
+            + early.removedVolumes
         last.retiredVolumes =
-            data.removesAnonymous ? [] : unused(data.anonymousVolumes).filter { !protected.contains($0) }
+            data.removesAnonymous
+            ? [] : unusedVolumes(data.anonymousVolumes).filter { !protected.contains($0) }
         last.removedStates = data.states
-        try refuseUnreachable(last)
+        try requireReachableHosts(last)
         if data.removesAnonymous || !data.volumes.isEmpty || !data.states.isEmpty {
             draft.plan.mayRepeat = false
         }
@@ -63,11 +65,11 @@ struct RemovalPlanner {
         // Delete the volumes declared by images before removing the deployment orders, because a host sets those volumes aside
         // once their order is removed.
         if early.removesImageVolumes {
-            let stop: [PlannedOperation] = try draft.collect { () throws(PlanRefusal) in
+            let stop: [PlannedOperation] = try draft.captureOperations { () throws(PlanRefusal) in
                 try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
             }
             draft.plan.operations += stop.filter { if case .confirmEnd = $0 { false } else { true } }
-            lifecycle.endRuns()
+            lifecycle.stopOneOffRuns()
             add(early)
         }
         try lifecycle.down(names, volumes: [])
@@ -76,7 +78,7 @@ struct RemovalPlanner {
 
     /// Returns the volumes that no other workload or one-off run uses. docker likewise keeps a volume that another container
     /// mounts, even a stopped one.
-    private func unused(_ volumes: [String]) -> [String] {
+    private func unusedVolumes(_ volumes: [String]) -> [String] {
         guard !volumes.isEmpty else { return [] }
         var users: [String: String] = [:]
         for run in lifecycle.remainingRuns(in: namespace) {
@@ -122,7 +124,7 @@ struct RemovalPlanner {
 
     /// Throws if a host that may have the data can't delete it, because the data would reappear at the next `up`. Any host may
     /// have a replica of a workload's state.
-    private func refuseUnreachable(_ data: DataDiscardRequest) throws(PlanRefusal) {
+    private func requireReachableHosts(_ data: DataDiscardRequest) throws(PlanRefusal) {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
             let volume: String? = data.removedVolumes.first { has(host, anyOf: [$0]) }

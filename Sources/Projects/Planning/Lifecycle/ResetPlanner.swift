@@ -28,7 +28,7 @@ enum ResetPlanner {
     /// volume in the group must look like such a reset.
     static func plan(_ state: AwaitedState, _ draft: PlanDraft) {
         guard state.acceptsOnlyInstance, case .holds(let holds)? = draft.ask(.holds(state.name, state.scope)),
-            let own = holds.first(where: \.isMounted), holds.allSatisfy({ isReset($0, state) })
+            let own = holds.first(where: \.isMounted), holds.allSatisfy({ looksLikeReset($0, state) })
         else { return }
         let fate: String = own.isOnlyInstance ? "it has no copy" : "its copy is set aside"
         draft.add(
@@ -39,7 +39,7 @@ enum ResetPlanner {
             ))
     }
 
-    private static func isReset(_ hold: VolumeHold, _ state: AwaitedState) -> Bool {
+    private static func looksLikeReset(_ hold: VolumeHold, _ state: AwaitedState) -> Bool {
         guard state.isFirstStart, !hold.location.isEmpty else { return hold.isOnlyInstance }
         return hold.isOnlyInstance || hold.reason == .emptied
             || hold.reason == .foreign && state.newDirectories.contains(hold.location)

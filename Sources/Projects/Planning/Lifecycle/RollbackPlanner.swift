@@ -27,8 +27,8 @@ struct RollbackPlanner {
         let versions: [(earlier: WorkloadSpec, later: WorkloadSpec)] = current.compactMap { later in
             draft.formerOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
         }
-        let earlier: [WorkloadSpec] = try returning(versions)
-        for spec in earlier { try draft.refuseUnenforcedRules(of: spec, after: earlier, in: scope) }
+        let earlier: [WorkloadSpec] = try rollbackSpecs(versions)
+        for spec in earlier { try draft.requireEnforceableRules(of: spec, after: earlier, in: scope) }
         let changed = Set(earlier.map(\.workload))
         for name in current.map(\.workload) where !changed.contains(name) {
             let text: String = "was never changed"
@@ -39,13 +39,13 @@ struct RollbackPlanner {
         }
         draft.plan.notes += ProtectionLoss.all(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false
-        draft.place(earlier.flatMap(orders), in: scope, isAtomic: true)
+        draft.addOrders(earlier.flatMap(orders), in: scope, isAtomic: true)
         for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
     }
 
     /// Returns the earlier specs, adjusted to replace the later ones: they inherit the current mount roles and the current home
     /// hosts of their data.
-    func returning(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(PlanRefusal)
+    func rollbackSpecs(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(PlanRefusal)
         -> [WorkloadSpec]
     {
         guard scope == .domain, let domain = draft.facts.domain, let first = versions.first?.earlier else {

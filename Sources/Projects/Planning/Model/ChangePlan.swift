@@ -74,8 +74,8 @@ package indirect enum ProjectOperation {
     /// Moves the files received over ssh from the staging directory to their permanent location.
     case installFiles
     case invite(hosts: Int)
-    case stopDocker(MoveInPlan)
-    case copyFromDocker(MoveInPlan)
+    case stopDocker(DockerImportPlan)
+    case copyFromDocker(DockerImportPlan)
     /// Writes the secrets and configs of the workloads.
     case writeFiles([WorkloadName])
     /// Stores the applied files for `mesh config export`, and the registry logins for `update:`.
@@ -89,7 +89,7 @@ package indirect enum ProjectOperation {
 
 package struct PlannedOrder {
     /// Selects the deployment order that a later `mesh rollback` returns to.
-    package enum Former {
+    package enum RollbackTarget {
         /// Roll back to the deployment order that this one replaces, if the spec changes.
         case replaced
         /// The hosts restore the given deployment order automatically if the new version fails.
@@ -101,7 +101,7 @@ package struct PlannedOrder {
 
     package let name: WorkloadName
     package internal(set) var subject: PlacementOrder.Subject
-    package internal(set) var former: Former = .replaced
+    package internal(set) var former: RollbackTarget = .replaced
     /// The deployment order that the planner saw. The runner rejects the batch if a different order is current.
     package internal(set) var expected: PlacementOrder.Subject?
     package let cause: String
@@ -168,7 +168,9 @@ package struct AwaitedState {
     /// Configures the wait from the command's options.
     ///
     /// - Parameter others: the specs that the same command starts.
-    mutating func follow(_ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]) {
+    mutating func applyOptions(
+        _ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]
+    ) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }
         guard options.awaitsHealth else {
@@ -188,6 +190,6 @@ package struct AwaitedState {
         if scope == .domain, change.needsStart, change != .new {
             return "would be updated, one instance at a time"
         }
-        return change == .none && !isSame ? SpecChange.new.plan : change.plan
+        return change == .none && !isSame ? SpecChange.new.previewText : change.previewText
     }
 }

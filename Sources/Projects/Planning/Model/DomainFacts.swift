@@ -79,12 +79,12 @@ package struct ScopeFacts {
         return ScopeFacts(.host, VolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
     }
 
-    var here: String { view.list.host }
+    var localHostName: String { view.list.host }
 
     /// Returns whether an instance has exited and won't restart automatically, although its workload is meant to keep running.
     ///
     /// - Parameter includesJobs: whether to include jobs, which otherwise run once per change of their spec.
-    func hasEndedInstance(of spec: WorkloadSpec, includesJobs: Bool = false) -> Bool {
+    func hasExitedInstance(of spec: WorkloadSpec, includesJobs: Bool = false) -> Bool {
         guard !spec.schedule.isSet, let found = assignments[spec.workload] else { return false }
         let hasFailed: Bool = found.contains {
             $0.flags.contains(.failed) || $0.flags.contains(.ended) && spec.restart == .never

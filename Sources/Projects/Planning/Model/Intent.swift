@@ -41,7 +41,7 @@ package struct LifecycleOptions {
     package var followsCompose: Bool = false
     /// The namespace whose one-off runs `down` also stops.
     package var endsRunsIn: String?
-    /// The directory of the compose file that the command has read, for `EditedFiles`.
+    /// The directory of the compose file that the command has read, for `EmbeddedFileRefresher`.
     package var checkout: String?
 
     package init() {}
@@ -105,7 +105,7 @@ package struct ApplyOptions {
     /// The number of hosts to invite first.
     package var invitations: Int = 0
     /// The project in docker, if its data is to be moved here first.
-    package var docker: MovingProject?
+    package var docker: DockerImportProject?
 
     package init() {}
 }
@@ -123,7 +123,7 @@ package struct RunIntent {
     package var isLocal: Bool = false
 
     /// Whether the run must take place on the host that has, or may get, its volumes. Finding that host requires the domain's state.
-    package var followsData: Bool { project != nil && !isLocal && !workload.dataVolumes.isEmpty }
+    package var mustRunOnDataHost: Bool { project != nil && !isLocal && !workload.dataVolumes.isEmpty }
 
     package init(_ workload: AppliedWorkload, of project: Project?) {
         self.workload = workload

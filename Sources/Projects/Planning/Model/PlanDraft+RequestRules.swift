@@ -8,7 +8,7 @@ import Workloads
 
 extension PlanDraft {
     /// - Parameter earlier: the specs that the same plan has prepared so far.
-    func refuseUnenforcedRules(of spec: WorkloadSpec, after earlier: [WorkloadSpec], in scope: OrderScope)
+    func requireEnforceableRules(of spec: WorkloadSpec, after earlier: [WorkloadSpec], in scope: OrderScope)
         throws(PlanRefusal)
     {
         let older: [HostStatus] = (facts[scope]?.view.hosts.map(\.hostStatus) ?? []).filter {

@@ -32,7 +32,7 @@ final class PlanDraft {
     func add(_ operation: PlannedOperation) { plan.operations.append(operation) }
 
     /// Returns the operations that `body` adds, and leaves them out of the plan.
-    func collect(_ body: () throws(PlanRefusal) -> Void) throws(PlanRefusal) -> [PlannedOperation] {
+    func captureOperations(_ body: () throws(PlanRefusal) -> Void) throws(PlanRefusal) -> [PlannedOperation] {
         let count: Int = plan.operations.count
         try body()
         defer { plan.operations.removeSubrange(count...) }
@@ -42,13 +42,13 @@ final class PlanDraft {
     // MARK: Deployment orders
 
     /// Returns the workload's order after the planned operations, or nil if the workload has no order or is removed.
-    func subject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
+    func plannedSubject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
         let subject: PlacementOrder.Subject? = planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
         return subject?.spec == nil ? nil : subject
     }
 
     func spec(of name: WorkloadName, in scope: OrderScope) -> WorkloadSpec? {
-        subject(of: name, in: scope)?.spec
+        plannedSubject(of: name, in: scope)?.spec
     }
 
     /// Returns the workload names of all deployment orders, including those planned so far.
@@ -80,11 +80,11 @@ final class PlanDraft {
     /// Adds operations that submit the deployment orders in batches.
     ///
     /// - Parameter isAtomic: whether to submit all orders in a single batch, regardless of their number.
-    func place(_ orders: [PlannedOrder], in scope: OrderScope, isAtomic: Bool = false) {
+    func addOrders(_ orders: [PlannedOrder], in scope: OrderScope, isAtomic: Bool = false) {
         let time = UInt64(clamping: facts.now.milliseconds)
         let completed: [PlannedOrder] = orders.map { given in
             var order: PlannedOrder = given
-            order.expected = subject(of: order.name, in: scope)
+            order.expected = plannedSubject(of: order.name, in: scope)
             order.subject = order.subject.continuingLease(of: order.expected?.spec, at: time)
             if case .fallback(let fallback) = order.former {
                 order.former = .fallback(fallback.continuingLease(of: order.subject.spec, at: time))
@@ -99,7 +99,7 @@ final class PlanDraft {
     }
 
     /// Returns the dependencies that can be met, omitting those on workloads that are neither running nor about to start.
-    func reachable(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency] {
+    func satisfiableNeeds(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency] {
         needs.filter { need in
             starting.contains(need.workload)
                 || OrderScope.allCases.contains { facts[$0]?.placer.isMet(need) == true }
@@ -108,7 +108,7 @@ final class PlanDraft {
 
     /// Throws if one of the workloads runs on a host with an earlier release. That host would ignore the stop timeout, and might
     /// kill a program that the user wants to wait for.
-    func refuseStopTimeout(of names: [WorkloadName]) throws(PlanRefusal) {
+    func requireStopTimeoutSupport(of names: [WorkloadName]) throws(PlanRefusal) {
         for status in facts.domain?.view.hosts.filter(\.isAlive).map(\.hostStatus) ?? []
         where status.details.generation < HostStatus.Details.projectsGeneration {
             guard let slot = status.assignments.keys.filter({ names.contains($0.workload) }).min() else {
@@ -120,7 +120,7 @@ final class PlanDraft {
         }
     }
 
-    func makesDirectory(_ path: String) -> Bool { newDirectories.contains(path) }
+    func willCreateDirectory(_ path: String) -> Bool { newDirectories.contains(path) }
 
     func makeDirectory(_ path: String) {
         if newDirectories.insert(path).inserted { add(.makeDirectory(path)) }
@@ -152,15 +152,15 @@ final class PlanDraft {
         return nil
     }
 
-    func flag(_ question: PlanQuestion) -> Bool {
+    func boolAnswer(_ question: PlanQuestion) -> Bool {
         if case .flag(let value)? = ask(question) { value } else { false }
     }
 
-    func text(_ question: PlanQuestion) -> String? {
+    func textAnswer(_ question: PlanQuestion) -> String? {
         if case .text(let value)? = ask(question) { value } else { nil }
     }
 
-    func files(_ question: PlanQuestion) -> [EmbeddedFile] {
+    func filesAnswer(_ question: PlanQuestion) -> [EmbeddedFile] {
         if case .files(let value)? = ask(question) { value } else { [] }
     }
 

@@ -12,7 +12,7 @@ package indirect enum PlanRefusal: Error {
     case alertsNeedManager
 
     /// Whether a host status that is about to arrive may resolve the refusal, such as after a volume was restored or moved.
-    package var mayPassSoon: Bool {
+    package var mayBeTransient: Bool {
         guard case .noHome(let reason, _) = self else { return false }
         switch reason {
         case .barredData, .newestIsCopy, .noCommonHost(_, _, _?): return true

@@ -45,15 +45,16 @@ struct RunPlanner {
         if intent.project?.isStaged == true {
             draft.plan.operations += [.project(.installFiles), .planAgain]
         }
-        if facts.couldJoin, intent.followsData {
+        if facts.couldJoin, intent.mustRunOnDataHost {
             draft.plan.operations += [.joinDomain, .planAgain]
         }
         if intent.project != nil {
-            try UnusedDirectories(draft).refuseMounts(of: [intent.workload], exitCode: RunPlanner.exitCode)
+            try StaleDirectoryCheck(draft).validateMounts(
+                of: [intent.workload], exitCode: RunPlanner.exitCode)
         }
         let workload: AppliedWorkload = try linkedWorkload()
-        guard let host = try otherHost() else {
-            try refuseMissingData()
+        guard let host = try chooseRemoteHost() else {
+            try requireLocalData()
             if let project = intent.project { draft.addFiles(of: [name], in: project) }
             var own: WorkloadSpec = spec(of: workload)
             // Drop the mount roles, because a run without a deployment order mounts the paths directly. A project received over
@@ -92,11 +93,11 @@ struct RunPlanner {
     // MARK: Choosing the host
 
     /// Returns the remote host on which the service has to run, or nil to run it on this host.
-    private func otherHost() throws(PlanRefusal) -> HostStatus? {
+    private func chooseRemoteHost() throws(PlanRefusal) -> HostStatus? {
         guard !intent.isLocal else { return nil }
         let all: [ViewedHost] = facts.domain?.view.hosts ?? []
         let wanted: String? = intent.host?.lowercased()
-        let here: String = facts.domain?.here ?? facts.own.here
+        let here: String = facts.domain?.localHostName ?? facts.own.localHostName
         let known: [ViewedHost] = all.filter { wanted == nil || $0.hostStatus.host == wanted }
         if let wanted, wanted != here, known.isEmpty {
             let names: String = all.map(\.hostStatus.host).sorted().joined(separator: ", ")
@@ -183,14 +184,16 @@ struct RunPlanner {
             || work.placement.conditions.allSatisfy(status.meets) && status.refusals[name]?.kind != .obstacle
     }
 
-    private func refuseMissingData() throws(PlanRefusal) {
+    private func requireLocalData() throws(PlanRefusal) {
         let configuration: WorkloadConfiguration = intent.workload.configuration
         guard let domain = facts.domain, let spec = domain.orders[name]?.spec,
-            case let home = spec.placement.home, !home.isEmpty, home != domain.here,
+            case let home = spec.placement.home, !home.isEmpty, home != domain.localHostName,
             configuration.namedVolumes().contains(where: spec.volumes.contains)
                 || !configuration.writableVolumes.isEmpty && !spec.volumes.isEmpty,
             facts.own.orders[name] == nil,
-            domain.view.status(of: domain.here)?.assignments.keys.contains(where: { $0.workload == name })
+            domain.view.status(of: domain.localHostName)?.assignments.keys.contains(where: {
+                $0.workload == name
+            })
                 != true
         else { return }
         throw refusal(
@@ -208,7 +211,7 @@ struct RunPlanner {
             ?? draft.domainSpecs.filter { $0.workload.namespace == name.namespace }.flatMap(\.mounts)
         var workload: AppliedWorkload = given
         var directories = ProjectDirectories(draft)
-        directories.settle(&workload.spec, after: applied, in: .domain)
+        directories.attachArchives(&workload.spec, after: applied, in: .domain)
         for (index, mount) in workload.spec.mounts.enumerated()
         where mount.isBackedByImplicitVolume && mount.path != nil {
             guard
@@ -221,13 +224,13 @@ struct RunPlanner {
             }
             workload.spec.mounts[index].origin = known.origin
         }
-        workload = TravellingFiles(draft).added(to: workload, in: .domain)
+        workload = FileEmbedder(draft).withFilesAdded(to: workload, in: .domain)
         let isCurrent: Bool = host.details.generation >= HostStatus.Details.projectsGeneration
         if let applied {
             guard let before = draft.configuration(of: applied) else { return nil }
-            workload.keepSpelling(of: applied, before)
+            workload.keepDeployedPaths(of: applied, before)
             guard isCurrent else {
-                try refuseDifferences(of: workload, from: applied, before, on: host.host)
+                try requireNoChanges(of: workload, from: applied, before, on: host.host)
                 return nil
             }
         } else if !isCurrent {
@@ -236,10 +239,10 @@ struct RunPlanner {
                 fix: "run this command on that host, or see mesh upgrade")
         }
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        return spec(of: withOwnFileNames(workload))
+        return spec(of: withUniqueFileNames(workload))
     }
 
-    private func refuseDifferences(
+    private func requireNoChanges(
         of workload: AppliedWorkload, from applied: WorkloadSpec, _ before: WorkloadConfiguration,
         on host: String
     ) throws(PlanRefusal) {
@@ -262,7 +265,7 @@ struct RunPlanner {
     }
 
     /// Gives the run's embedded files unique names, so that they don't replace the files of the running service.
-    private func withOwnFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
+    private func withUniqueFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = given
         for (index, file) in given.spec.files.enumerated() {
             let own: String = GeneratedVolume.name(ofFile: draft.deriveBytes().hex)

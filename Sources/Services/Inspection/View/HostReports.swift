@@ -152,7 +152,7 @@ package struct HostReports {
     /// The maximum number of other workloads' records files searched for calls to the named workload, newest first.
     private static let callersMaximum = 64
 
-    /// Returns each instance's status, configuration and leaf certificate, in the format that `ExplainedEnd` reads.
+    /// Returns each instance's status, configuration and leaf certificate, in the format that `FlowParticipant` reads.
     package static func instanceReports(by instances: [Instance]) -> [JSON] {
         let configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) })
         let certificates = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })

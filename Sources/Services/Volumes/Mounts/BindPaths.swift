@@ -41,7 +41,7 @@ package struct BindPaths {
     /// - Parameter namespace: the namespace of the project in the current directory, which may not be the checkout that was applied.
     package func volume(at text: String, namespace: String?) -> String? {
         let current: String = FilePath.resolved(".")
-        let path: String = MountRoles.whole(text, in: current)
+        let path: String = MountRoles.absolutePath(text, in: current)
         let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }
         let found: [String] = all.filter { FilePath.resolved($0.value) == FilePath.resolved(path) }.map(\.key)
         if let ofProject {

@@ -8,7 +8,7 @@ import Identity
 import Placement
 import Workloads
 
-extension MountRoles.Surroundings {
+extension MountRoles.HostContext {
     package init(_ hosts: [HostStatus], _ paths: MeshPaths) {
         self.init()
         stateDirectory = paths.state

@@ -18,7 +18,7 @@ package enum PinnedOrders {
     ///
     /// - Parameter declared: returns the paths of an image's `VOLUME` instructions.
     static func pinned(
-        _ spec: WorkloadSpec, on hosts: [ViewedHost], _ surroundings: MountRoles.Surroundings,
+        _ spec: WorkloadSpec, on hosts: [ViewedHost], _ surroundings: MountRoles.HostContext,
         declared: (String) -> [String]?
     ) -> WorkloadSpec {
         // Skip an order whose mount roles an earlier release has stripped. It still names their volumes, and the runner rejects it.
@@ -58,7 +58,7 @@ package enum PinnedOrders {
     static func makePinningFunction(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [ViewedHost] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths
-        var surroundings = MountRoles.Surroundings(hosts.filter(\.isAlive).map(\.hostStatus), paths)
+        var surroundings = MountRoles.HostContext(hosts.filter(\.isAlive).map(\.hostStatus), paths)
         surroundings.movesAll = false
         return { spec in
             pinned(spec, on: hosts, surroundings) {

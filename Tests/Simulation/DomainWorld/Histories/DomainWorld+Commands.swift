@@ -68,7 +68,7 @@ extension DomainWorld {
         type(title, as: kind, on: host) { _ in
             var executor = PlanExecutor(MeshDirectories())
             try executor.run(intent)
-            Notices.send(executor.answer(json: false).warning)
+            Notices.send(executor.output(json: false).warning)
         }
     }
 

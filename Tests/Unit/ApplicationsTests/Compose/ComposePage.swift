@@ -13,8 +13,8 @@ enum ComposePage {
 
         """
 
-    private static func rows(_ isWanted: (ComposeKey.Fate) -> Bool) -> [ComposeKey.Line] {
-        ComposeKey.lines.filter { isWanted($0.key.fate) }
+    private static func rows(_ isWanted: (ComposeKey.Handling) -> Bool) -> [ComposeKey.DocumentationRow] {
+        ComposeKey.documentationRows.filter { isWanted($0.key.fate) }
     }
 
     /// `services.*.` goes without saying.
@@ -47,7 +47,7 @@ enum ComposePage {
 
     private static var withoutEffect: String {
         var text = "## Without effect\n\n| keys | why |\n| --- | --- |\n"
-        for kind in ComposeKey.Idleness.allCases {
+        for kind in ComposeKey.NoEffectReason.allCases {
             let lines = rows { $0 == .withoutEffect(kind) }
             text += "| \(lines.map { short($0.path) }.joined(separator: ", ")) | \(kind.text) |\n"
         }

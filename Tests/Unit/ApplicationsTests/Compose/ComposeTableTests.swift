@@ -19,11 +19,13 @@ struct ComposeTableTests {
 
     @Test("each key stands once, and keys without effect are of ten kinds at most")
     func rows() {
-        let paths = ComposeKey.lines.map(\.path)
+        let paths = ComposeKey.documentationRows.map(\.path)
         #expect(paths.count > 200 && Set(paths).count == paths.count)
-        #expect(ComposeKey.Idleness.allCases.count <= 10)
-        for kind in ComposeKey.Idleness.allCases {
-            #expect(ComposeKey.lines.contains { $0.key.fate == .withoutEffect(kind) }, "no key is of \(kind)")
+        #expect(ComposeKey.NoEffectReason.allCases.count <= 10)
+        for kind in ComposeKey.NoEffectReason.allCases {
+            #expect(
+                ComposeKey.documentationRows.contains { $0.key.fate == .withoutEffect(kind) },
+                "no key is of \(kind)")
         }
     }
 }

@@ -69,11 +69,11 @@ enum ManifestPage {
     // MARK: Fields
 
     /// Without what is the same in several places.
-    static var lines: [ManifestField.Line] {
+    static var lines: [ManifestField.DocumentationRow] {
         var seen: Set<String> = []
-        let own = ManifestField.lines(ManifestField.pod).map { line in
+        let own = ManifestField.documentationRows(ManifestField.pod).map { line in
             let isContainer = line.path.hasPrefix("containers.")
-            return ManifestField.Line(
+            return ManifestField.DocumentationRow(
                 path: isContainer ? String(line.path.dropFirst("containers.".count)) : line.path,
                 field: line.field)
         }
@@ -86,7 +86,7 @@ enum ManifestPage {
             ("HorizontalPodAutoscaler", ManifestField.autoscaler),
             ("PodDisruptionBudget", ManifestField.disruptionBudget), ("metadata", ManifestField.metadata),
         ]
-        let others = groups.flatMap { kind, fields in ManifestField.lines(fields, below: kind) }
+        let others = groups.flatMap { kind, fields in ManifestField.documentationRows(fields, below: kind) }
         return (own + others).filter { line in
             let isRepeated = [
                 "initContainers.", "readinessProbe.", "startupProbe.", "volumeClaimTemplates.",

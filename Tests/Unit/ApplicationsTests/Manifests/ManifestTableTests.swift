@@ -23,7 +23,7 @@ struct ManifestTableTests {
         "each field path is listed once, and no field that is read is documented as having no effect")
     func rows() {
         for kind in ManifestKind.allCases {
-            let lines = ManifestField.lines(kind.fields)
+            let lines = ManifestField.documentationRows(kind.fields)
             #expect(Set(lines.map(\.path)).count == lines.count, "\(kind)")
             for line in lines where line.field.read != nil {
                 if case .withoutEffect = line.field.fate { Issue.record("\(kind) \(line.path)") }

@@ -5,8 +5,8 @@ import Workloads
 
 @Suite("Roles of mounts")
 struct MountRolesTests {
-    private var surroundings: MountRoles.Surroundings {
-        var surroundings = MountRoles.Surroundings()
+    private var surroundings: MountRoles.HostContext {
+        var surroundings = MountRoles.HostContext()
         surroundings.stateDirectory = "/var/lib/mesh"
         surroundings.kind = { $0.hasSuffix(".conf") ? .file : $0.hasSuffix("/pipe") ? .special : .directory }
         return surroundings

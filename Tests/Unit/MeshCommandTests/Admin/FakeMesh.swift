@@ -41,7 +41,7 @@ final class FakeMesh: Sendable {
         let command = try Mesh.parseAsRoot(arguments + directories)
         guard let subcommand = command as? any Command else { throw CommandError("no verb", fix: "name one") }
         // A thousand tests beside this one may keep its sidecar from answering for seconds.
-        return try AdminClient.$timeout.withValue(60_000) { try subcommand.answer() }
+        return try AdminClient.$timeout.withValue(60_000) { try subcommand.makeOutput() }
     }
 
     /// Starts an instance's sidecar with the contract's `/status`, and more answers by path.

@@ -31,18 +31,18 @@ import Testing
         let good = NamespaceProbe(namespaces: 0, veth: 0, tap: 0, proc: 0)
         #expect(NamespaceChecks.findings(good).prefix(3).map(\.state) == [.ok, .ok, .ok])
         let none = NamespaceProbe(namespaces: EPERM)
-        #expect(NamespaceChecks.namespaces(none).state == .bad)
-        #expect(NamespaceChecks.proc(none).state == .note)
+        #expect(NamespaceChecks.checkUserNamespaces(none).state == .bad)
+        #expect(NamespaceChecks.checkProcMount(none).state == .note)
         // As Ubuntu 24.04 answers an ordinary user.
-        #expect(NamespaceChecks.namespaces(NamespaceProbe(namespaces: 0, maps: EPERM)).state == .bad)
-        let restricted = NamespaceChecks.withoutMaps(EPERM, restriction: 1)
+        #expect(NamespaceChecks.checkUserNamespaces(NamespaceProbe(namespaces: 0, maps: EPERM)).state == .bad)
+        let restricted = NamespaceChecks.idMappingFinding(EPERM, restriction: 1)
         #expect(restricted.text.contains("AppArmor") && restricted.text.contains("Ubuntu 24.04"))
         #expect(restricted.fix.contains("sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"))
         #expect(
-            NamespaceChecks.veth(NamespaceProbe(namespaces: 0, veth: EOPNOTSUPP)).fix
+            NamespaceChecks.checkVeth(NamespaceProbe(namespaces: 0, veth: EOPNOTSUPP)).fix
                 == HostKind.current.advice(forModule: "veth"))
-        #expect(NamespaceChecks.proc(NamespaceProbe(namespaces: 0, proc: EPERM)).state == .bad)
-        #expect(NamespaceChecks.tap(NamespaceProbe(namespaces: 0, tap: EPERM)).state == .note)
+        #expect(NamespaceChecks.checkProcMount(NamespaceProbe(namespaces: 0, proc: EPERM)).state == .bad)
+        #expect(NamespaceChecks.checkTAP(NamespaceProbe(namespaces: 0, tap: EPERM)).state == .note)
     }
 
     @Test("the namespace probe leaves no network device behind, and gives the same result twice")
@@ -54,28 +54,29 @@ import Testing
 
     @Test("a clock that can't be right is bad")
     func clock() {
-        #expect(HostChecks.clock(0).state == .bad)
-        #expect(HostChecks.clock(4_102_444_800).state == .bad)
-        #expect(HostChecks.clock(1_800_000_000).state != .bad)
+        #expect(HostChecks.checkClock(0).state == .bad)
+        #expect(HostChecks.checkClock(4_102_444_800).state == .bad)
+        #expect(HostChecks.checkClock(1_800_000_000).state != .bad)
     }
 
     @Test("a user's range of ids is found by name or by number")
     func subordinateIDs() {
         let text = "other:100000:65536\nme:200000:1000\n1000:300000:65536\nbad line\nme:1:x\n"
-        #expect(UserChecks.count(of: "me", 1000, in: text) == 65_536)
-        #expect(UserChecks.count(of: "me", 7, in: text) == 1_000)
-        #expect(UserChecks.count(of: "nobody", 7, in: text) == 0)
+        #expect(UserChecks.longestIDRange(of: "me", 1000, in: text) == 65_536)
+        #expect(UserChecks.longestIDRange(of: "me", 7, in: text) == 1_000)
+        #expect(UserChecks.longestIDRange(of: "nobody", 7, in: text) == 0)
     }
 
     @Test("a directory that others may write to is bad, a missing one isn't")
     func directories() throws {
         let mesh = FakeMesh()
-        #expect(DirectoryChecks.directory("runtime folder", mesh.directory).state == .ok)
-        #expect(DirectoryChecks.directory("runtime folder", mesh.directory + "/new/one").state == .ok)
+        #expect(DirectoryChecks.checkDirectory("runtime folder", mesh.directory).state == .ok)
+        #expect(DirectoryChecks.checkDirectory("runtime folder", mesh.directory + "/new/one").state == .ok)
         chmod(mesh.directory, 0o777)
         #expect(
-            DirectoryChecks.directory("runtime folder", mesh.directory).fix == "chmod 0700 \(mesh.directory)")
+            DirectoryChecks.checkDirectory("runtime folder", mesh.directory).fix
+                == "chmod 0700 \(mesh.directory)")
         let file = try mesh.write("", to: "file")
-        #expect(DirectoryChecks.directory("runtime folder", file).text == "\(file) is not a directory")
+        #expect(DirectoryChecks.checkDirectory("runtime folder", file).text == "\(file) is not a directory")
     }
 }

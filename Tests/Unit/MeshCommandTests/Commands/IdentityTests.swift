@@ -78,7 +78,7 @@ import Testing
     private func rehearse(_ change: RotationDryRun.Change, _ report: String) throws -> RotationDryRun {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(200, report)])
-        return RotationDryRun(change, IdentityReport.ask(try Instance.all(in: mesh.paths)))
+        return RotationDryRun(change, IdentityReport.fetch(try Instance.all(in: mesh.paths)))
     }
 
     @Test("a dry run of a root's removal reports each certificate and peer that depends on that root")
@@ -107,7 +107,7 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(500, "broken")])
         let rehearsal = RotationDryRun(
-            .roots(["aa"]), IdentityReport.ask(try Instance.all(in: mesh.paths)))
+            .roots(["aa"]), IdentityReport.fetch(try Instance.all(in: mesh.paths)))
         #expect(rehearsal.problems.count == 1)
     }
 
@@ -121,7 +121,7 @@ import Testing
         func keep(_ words: String...) throws -> CommandOutput {
             let command = try Mesh.parseAsRoot(words)
             guard let subcommand = command as? any Command else { throw CommandError("no verb", fix: "") }
-            return try subcommand.answer()
+            return try subcommand.makeOutput()
         }
         _ = try keep("trust", "init", "mesh.test", "--root", directory)
         func grant(_ number: Int) throws {
@@ -139,7 +139,7 @@ import Testing
             guard let subcommand = try Mesh.parseAsRoot(words) as? any Command else {
                 throw CommandError("no verb", fix: "")
             }
-            return try subcommand.answer()
+            return try subcommand.makeOutput()
         }
         let first = host.directory + "/b1"
         let last = host.directory + "/b2"

@@ -58,5 +58,5 @@ extension ComposePlan {
         }
     }
 
-    func fate(_ key: String) -> ComposeKey.Fate? { findings.first { $0.key == key }?.fate }
+    func fate(_ key: String) -> ComposeKey.Handling? { findings.first { $0.key == key }?.fate }
 }

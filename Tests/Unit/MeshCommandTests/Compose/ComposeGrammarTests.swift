@@ -35,16 +35,16 @@ import Testing
     func programs() throws {
         let run = try request("run --rm -e A=1 web pytest -p no:cacheprovider --help")
         #expect(run.services == ["web"] && run.command == ["pytest", "-p", "no:cacheprovider", "--help"])
-        #expect(run.has(.deps) && run.fullSelection.overrides.run?.environment == ["A=1"])
+        #expect(run.has(.deps) && run.selectionWithOverrides.overrides.run?.environment == ["A=1"])
         #expect(try !request("run --no-deps web").has(.deps))
     }
 
     @Test("create and scale are forms of up")
     func formsOfUp() throws {
         let scale = try request("scale web=2 worker=0")
-        #expect(scale.verb == .apply && !scale.attaches && scale.services == ["web", "worker"])
-        #expect(scale.fullSelection.overrides.counts == ["web": 2, "worker": 0])
-        #expect(try request("create").has(.noStart) && request("up").attaches)
+        #expect(scale.verb == .apply && !scale.followsOutput && scale.services == ["web", "worker"])
+        #expect(scale.selectionWithOverrides.overrides.counts == ["web": 2, "worker": 0])
+        #expect(try request("create").has(.noStart) && request("up").followsOutput)
     }
 
     @Test(
@@ -68,13 +68,14 @@ import Testing
         let values: [RequestOption: String] = [
             .policy: "always", .rmi: "all", .scale: "a=1", .status: "running", .since: "1m", .until: "1m",
         ]
-        let operands: [ComposeVerb: [String]] = [
+        let operands: [ComposeSubcommand: [String]] = [
             .up: [], .down: [], .start: [], .stop: [], .restart: [], .ps: [], .logs: [], .pull: [],
             .build: [], .rm: ["a"],
             .run: ["a"], .exec: ["a", "ls"], .cp: ["a:/b", "c"],
         ]
         for (verb, operands) in operands {
-            for option in verb.options where option.refusal(as: "") == nil && option.names != ["dry-run"] {
+            for option in verb.options
+            where option.unsupportedOptionError(as: "") == nil && option.names != ["dry-run"] {
                 let value = if case .value(let meant) = option.effect { values[meant] ?? "1" } else { "1" }
                 for name in option.names where (verb, name) != (.down, "volume") {
                     let words =
@@ -116,7 +117,7 @@ import Testing
             guard let arguments = try? ComposeArguments(text.split(separator: " ").map(String.init)),
                 let verb = arguments.verb
             else { return }
-            _ = (try? ComposeTranslation(verb, arguments))?.request.fullSelection
+            _ = (try? ComposeTranslation(verb, arguments))?.request.selectionWithOverrides
         }
         let lines = [
             "-fa -p=b up -dVt5 --scale a=2 -- b", "run --rm -eA=1 -T=false a -- b", "scale a=1", "cp a:/b -",

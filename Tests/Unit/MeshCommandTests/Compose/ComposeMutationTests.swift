@@ -50,7 +50,7 @@ import Workloads
             let lineCount = 2 + text.utf8.count { $0 == 10 || $0 == 13 }
             _ = try? DotEnv.read(text, outer: { _ in nil })
             _ = CommandWords.split(text)
-            _ = Dockerfile(bytes, arguments: [:]).healthSource(of: "s")
+            _ = Dockerfile(bytes, arguments: [:]).healthCheckBaseImage(of: "s")
             do throws(FileNote) {
                 let plan = try ComposeFiles.plan([
                     "compose.yaml": text, "b.yaml": "services: {c: {image: c}}",

@@ -34,7 +34,8 @@ struct ComposeSharingTests {
         ]
         let file = Dockerfile(Array(lines.joined(separator: "\r\n").utf8), arguments: ["V": "2"])
         #expect(file.images.map(\.name) == ["go:2-slim", "tool"])
-        #expect(file.healthSource(of: "last") == "go:2-slim" && file.healthSource(of: "") == nil)
+        #expect(
+            file.healthCheckBaseImage(of: "last") == "go:2-slim" && file.healthCheckBaseImage(of: "") == nil)
         #expect(file.hereDocumentLine == 11 && !file.text.contains("--link"))
     }
 

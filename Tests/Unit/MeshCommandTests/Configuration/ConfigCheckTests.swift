@@ -16,7 +16,7 @@ import Workloads
         let path = file.path(percentEncoded: false)
         let subcommand = try Mesh.parseAsRoot(
             ["config", "check", path, "--trust-domain", "example.org"] + options)
-        let answer = try #require(subcommand as? ConfigCheck).answer()
+        let answer = try #require(subcommand as? ConfigCheck).makeOutput()
         return CommandOutput(text: answer.text.replacing(path, with: "FILE"), exitCode: answer.exitCode)
     }
 

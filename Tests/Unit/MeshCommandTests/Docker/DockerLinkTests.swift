@@ -72,7 +72,7 @@ struct DockerLinkTests {
     @Test("docker's image is taken only if docker got it after mesh got its own")
     func newerImages() {
         let own = ImageFacts(content: [.text("a")], created: 100, named: 200)
-        func verdict(_ layer: String, created: Int, named: Int?) -> ImageFacts.Verdict {
+        func verdict(_ layer: String, created: Int, named: Int?) -> ImageFacts.ImportDecision {
             ImageFacts(content: [.text(layer)], created: created, named: named).verdict(against: own)
         }
         #expect(verdict("a", created: 300, named: 300) == .keep)

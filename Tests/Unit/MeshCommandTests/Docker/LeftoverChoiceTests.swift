@@ -6,11 +6,11 @@ import Testing
 struct LeftoverChoiceTests {
     private func choice(
         run: String = "first", users: [String] = ["1"], digest: String = "copied", meshHasIt: Bool = true
-    ) -> LeftoverChoice {
+    ) -> DockerCleanupPlan {
         var container = ComposeContainer(id: "1", name: "shop-db-1", service: "db")
         container.run = run
         container.mounts = [.init(isVolume: true, source: "shop_data", target: "/data", isWritable: true)]
-        return LeftoverChoice(
+        return DockerCleanupPlan(
             containers: [container],
             volumes: [
                 .init(name: "shop_data", users: users, digest: digest),
@@ -30,7 +30,7 @@ struct LeftoverChoiceTests {
 
     @Test("a volume that docker has used, or that mesh has lost, is kept with its container")
     func doubts() {
-        let cases: [(LeftoverChoice, LeftoverChoice.Reason)] = [
+        let cases: [(DockerCleanupPlan, DockerCleanupPlan.Reason)] = [
             (choice(run: "second"), .used), (choice(users: ["1", "2"]), .used),
             (choice(digest: "other"), .changed),
             (choice(meshHasIt: false), .lostInMesh(title: "shop/data")),

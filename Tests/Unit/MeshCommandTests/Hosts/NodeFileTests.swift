@@ -10,7 +10,7 @@ struct NodeFileTests {
         let mesh = FakeMesh()
         let file = mesh.directory + "/config/node.yaml"
         if let text { _ = try mesh.write(text, to: "config/node.yaml") }
-        try NodeFile.add(listen: listen, seeds: seeds, to: file)
+        try NodeConfigFile.add(listen: listen, seeds: seeds, to: file)
         return String(decoding: try FileContent.read(file, atMost: 9_999), as: UTF8.self)
     }
 

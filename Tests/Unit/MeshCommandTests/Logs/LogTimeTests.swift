@@ -18,21 +18,21 @@ struct LogTimeTests {
 
     @Test("durations, Unix times and dates with a zone are converted to UTC", arguments: cases)
     func converts(text: String, time: String) throws {
-        #expect(try LogTime.prefix(text, now: Self.now) == "2026-03-01T" + time)
+        #expect(try LogTime.timestampPrefix(text, now: Self.now) == "2026-03-01T" + time)
     }
 
     @Test(
         "other values are refused",
         arguments: ["", "today", "2026-13-01", "2026-03-01T1", "2026-03-01T12:30:00+2"])
     func refuses(text: String) {
-        #expect(throws: ValidationError.self) { try LogTime.prefix(text, now: Self.now) }
+        #expect(throws: ValidationError.self) { try LogTime.timestampPrefix(text, now: Self.now) }
     }
 
     @Test("no value crashes the parser")
     func mutations() throws {
         let check: @Sendable ([UInt8]) -> Void = { bytes in
             let text = LogTime.fromLocalZone(String(decoding: bytes, as: UTF8.self))
-            #expect((try? LogTime.prefix(text, now: Self.now))?.count ?? 23 == 23)
+            #expect((try? LogTime.timestampPrefix(text, now: Self.now))?.count ?? 23 == 23)
         }
         try Mutations.check(
             "log-time", of: [("log-time", check)], from: Self.cases.map { Array($0.0.utf8) }, rounds: 500)

@@ -35,7 +35,7 @@ import Workloads
         let directories = try LogsReport.directories(of: "web", in: mesh.paths)
         var output = MergedOutput(
             directories, last: last,
-            since: try since.map { Array(try LogTime.prefix($0, now: WallTime(seconds: 0)).utf8) })
+            since: try since.map { Array(try LogTime.timestampPrefix($0, now: WallTime(seconds: 0)).utf8) })
         var printer = OutputPrinter(form)
         while let (line, directory) = output.next() { printer.add(line, from: directory) }
         printer.flush()

@@ -15,21 +15,24 @@ struct RemoteTests {
         for path in [
             "node_modules", "node_modules/a/b", "build/x", "a.log", "a/b/c.log", "NOTES.md", "docs/a",
         ] {
-            #expect(ignored.has(path), "\(path)")
+            #expect(ignored.isIgnored(path), "\(path)")
         }
         for path in ["", "src/node_modules", "README.md", "src/NOTES.md", "docs", "builder", "# a comment"] {
-            #expect(!ignored.has(path), "\(path)")
+            #expect(!ignored.isIgnored(path), "\(path)")
         }
-        #expect(!IgnoredFiles("*\n!src").has("src/main.c") && IgnoredFiles("*\n!src").has("other/main.c"))
+        #expect(
+            !IgnoredFiles("*\n!src").isIgnored("src/main.c")
+                && IgnoredFiles("*\n!src").isIgnored("other/main.c"))
     }
 
     @Test("a sent path stays relative to the project's directory, up to two levels above it")
     func places() {
         let project = SentProject(name: "shop", namespace: "shop", words: [], origin: "/srv/a/code/deploy")
-        #expect(project.place(of: "/srv/a/code/deploy/conf/a") == "files/of/shop/conf/a")
+        #expect(project.remotePath(of: "/srv/a/code/deploy/conf/a") == "files/of/shop/conf/a")
         #expect(
-            project.place(of: "/srv/a/code") == "files/of" && project.place(of: "/srv/a/b") == "files/b")
-        #expect(project.place(of: "/etc/passwd") == nil)
+            project.remotePath(of: "/srv/a/code") == "files/of"
+                && project.remotePath(of: "/srv/a/b") == "files/b")
+        #expect(project.remotePath(of: "/etc/passwd") == nil)
     }
 
     @Test(
@@ -51,7 +54,7 @@ struct RemoteTests {
             }
             guard let project = try? SentProject(canonical: bytes) else { return }
             precondition(!project.directory.split(separator: "/").contains(".."))
-            _ = IgnoredFiles(project.words.joined(separator: "\n")).has(project.origin)
+            _ = IgnoredFiles(project.words.joined(separator: "\n")).isIgnored(project.origin)
         }
     )
 

@@ -21,7 +21,7 @@ import Testing
     func kinds() throws {
         let mesh = FakeMesh()
         let path = try mesh.write(line(RecordFixture()), to: TapTests.name)
-        var turn = try TapTurn(workload: "web", paths: mesh.paths, json: false)
+        var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: false)
         #expect(turn.newLines() == "")
         let denied = RecordFixture(event: "denied", id: nil, verdict: "deny", rule: "no rule in accepts")
         let closed = RecordFixture(event: "close", sent: 1234, received: 5, reason: "finished")
@@ -44,7 +44,7 @@ import Testing
     func halves() throws {
         let mesh = FakeMesh()
         let path = try mesh.write("", to: TapTests.name)
-        var turn = try TapTurn(workload: "web", paths: mesh.paths, json: true)
+        var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: true)
         let text = line(RecordFixture())
         try append(String(text.prefix(100)), to: path)
         #expect(turn.newLines() == "")
@@ -56,7 +56,7 @@ import Testing
     func rotation() throws {
         let mesh = FakeMesh()
         let path = try mesh.write("", to: TapTests.name)
-        var turn = try TapTurn(workload: "web", paths: mesh.paths, json: true)
+        var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: true)
         func sent(_ text: String) -> [Int] {
             text.split(separator: "\n").compactMap { JSON(parsing: Array($0.utf8))?["bytes_sent"].integer }
         }
@@ -80,7 +80,7 @@ import Testing
     func others() throws {
         let mesh = FakeMesh()
         _ = try mesh.write("", to: TapTests.name)
-        var turn = try TapTurn(workload: "web", paths: mesh.paths, json: true)
+        var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: true)
         _ = try mesh.write(line(RecordFixture()), to: "state/records/default/api/bbbb.jsonl")
         _ = try mesh.write(line(RecordFixture()), to: "state/records/default/web/cccc.jsonl")
         let updates = turn.newLines()
@@ -90,8 +90,10 @@ import Testing
     @Test("tap refuses an unknown name, but accepts a running workload without records")
     func names() throws {
         let mesh = FakeMesh()
-        #expect(throws: CommandError.self) { try TapTurn(workload: "web", paths: mesh.paths, json: false) }
+        #expect(throws: CommandError.self) {
+            try FlowRecordTail(workload: "web", paths: mesh.paths, json: false)
+        }
         mesh.start("default/web")
-        #expect(throws: Never.self) { try TapTurn(workload: "web", paths: mesh.paths, json: false) }
+        #expect(throws: Never.self) { try FlowRecordTail(workload: "web", paths: mesh.paths, json: false) }
     }
 }

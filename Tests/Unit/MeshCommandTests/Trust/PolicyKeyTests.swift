@@ -17,7 +17,7 @@ import Workloads
         // `trust init` works in the root's directory, and uses none of mesh's own.
         let make = try #require(
             Mesh.parseAsRoot(["trust", "init", "example.org", "--root", root]) as? TrustInit)
-        _ = try make.answer()
+        _ = try make.makeOutput()
         let bundle = try RootDirectory(path: root).bundle()
         for directory in ["state", "state/trust"] { mkdir("\(mesh.directory)/\(directory)", 0o700) }
         try Data(bundle.encoded).write(to: URL(fileURLWithPath: mesh.paths.trustBundleFile))
@@ -72,7 +72,7 @@ import Workloads
         var sign = try #require(
             Mesh.parseAsRoot(["trust", "sign", request, "--root", root, "--out", grant, "--json"])
                 as? TrustSign)
-        #expect(try keyID(sign.answer()) == keyID(asked))
+        #expect(try keyID(sign.makeOutput()) == keyID(asked))
         _ = try mesh.answer("trust", "policy-key", "--install", grant)
         #expect(try PolicyKey.installed(mesh.paths).key.publicKey.keyID.hex == keyID(asked))
 
@@ -86,7 +86,7 @@ import Workloads
         // The name is the same, the domain isn't.
         sign.directory = otherRoot
         sign.out = mesh.directory + "/other"
-        let wrongRoot = #expect(throws: CommandError.self) { try sign.answer() }
+        let wrongRoot = #expect(throws: CommandError.self) { try sign.makeOutput() }
         #expect(wrongRoot?.what.contains("is for the domain") == true)
     }
 

@@ -1,0 +1,111 @@
+// Rejects commands that would succeed in mesh even though the containers or data that they refer to are elsewhere, usually in the
+// local docker engine.
+
+import Applications
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Planning
+import Workloads
+
+struct DockerConflictCheck {
+    private let request: ProjectRequest
+
+    init(_ request: ProjectRequest) { self.request = request }
+
+    /// A client for the docker engine, or nil unless docker's settings select a local engine that this user can access.
+    var client: DockerClient? {
+        guard !request.has(.ignoreDocker),
+            let socket = try? DockerSettings().endpoint().socket,
+            access(socket, W_OK) == 0 || request.dockerCommand != "docker"
+        else { return nil }
+        return try? DockerClient(unchecked: request.dockerCommand)
+    }
+
+    /// Throws if the project's containers are in docker rather than in mesh. In that case `stop` must not report success, and
+    /// `start` must not add a second writer to the bind mounts.
+    func rejectProjectInDocker(_ outline: ProjectOutline) throws(CommandError) {
+        let name: String = ProjectIdentity.normalized(outline.name)
+        guard request.verb != .ls, !name.isEmpty, let client else { return }
+        let existing: [WorkloadName] = StoredOrders.specs(in: request.paths).keys.filter {
+            $0.namespace == outline.namespace
+        }
+        guard existing.allSatisfy(isStopped) else { return }
+        let filter: String = "label=com.docker.compose.project=\(name)"
+        // For `restart`, count stopped containers too, because it starts them. Ignore them if the project has been in mesh,
+        // because they are then leftovers.
+        let countsStopped: Bool =
+            request.verb == .restart && existing.isEmpty
+            && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil
+        guard
+            client.outputLines(["ps", "--quiet", "--filter", filter] + (countsStopped ? ["--all"] : []))?
+                .isEmpty
+                == false
+        else { return }
+        throw CommandError(
+            "the containers of \(name) are in docker, not in mesh; nothing was changed",
+            fix: "use \(RealDocker.compose) for this project, or move it with mesh apply --from-docker")
+    }
+
+    private func isStopped(_ name: WorkloadName) -> Bool {
+        OrderScope.allCases.contains {
+            StoredOrders.order(PlacementOrder.key(of: name), $0, in: request.paths)?.subject.isStopped == true
+        }
+    }
+
+    /// Throws if docker has this project under another name. Compose 1 named a project after the target of a symbolic link.
+    func rejectLegacyProjectName(of compose: AppliedCompose) throws(CommandError) {
+        let real: String = FilePath.resolved(compose.plan.project.directory)
+        guard !compose.hasExplicitName, real != compose.plan.project.directory, let client,
+            KnownProjects(request.paths).notes(on: compose.plan.namespace).typedDirectory == nil
+        else { return }
+        let label: String = "com.docker.compose.project"
+        let names: [String]? = client.outputLines([
+            "ps", "--all", "--filter", "label=\(label).working_dir=\(real)", "--format",
+            "{{.Label \"\(label)\"}}",
+        ])
+        let former: String = ProjectIdentity.normalized(
+            real.split(separator: "/").last.map(String.init) ?? "")
+        guard former != compose.plan.project.dockerName, names?.contains(former) == true else { return }
+        throw CommandError(
+            "docker has this directory's project under the name \(former); nothing was changed",
+            fix:
+                "add name: \"\(former)\" to the file and run mesh apply --from-docker, or use --ignore-docker to start without its data"
+        )
+    }
+
+    /// Throws if an external volume, or one given to `run -v`, exists in docker or in another project. mesh scopes such volumes
+    /// to the project, so the volume would start empty.
+    func rejectForeignVolumes(of workloads: [AppliedWorkload], in compose: AppliedCompose?)
+        throws(CommandError)
+    {
+        guard let compose, !request.has(.fromDocker), !request.has(.ignoreDocker) else { return }
+        let given: [String] = request.values(.volume).map { String($0.prefix { $0 != ":" }) }
+        let mounted = Set(workloads.flatMap { $0.configuration.namedVolumes() })
+        var names: [String: String] = [:]
+        for volume in compose.plan.project.namedVolumes
+        where volume.isExternal || volume.dockerName == volume.key && given.contains(volume.key) {
+            let title: String = "\(compose.plan.namespace)/\(volume.meshName)"
+            if mounted.contains(title) { names[title] = volume.dockerName }
+        }
+        guard !names.isEmpty else { return }
+        let stored: Set<String> = try KnownProjects(request.paths).volumes()
+        for (title, name) in names.sorted(by: <) where !stored.contains(title) {
+            if let other = try DockerNames(request.paths).volumes.first(where: { $0.names.contains(name) }) {
+                throw CommandError(
+                    "\(name) is a volume of the project \(other.project), and projects can't share a volume; nothing was changed",
+                    fix:
+                        "run the program in \(other.project), use mesh volume backup \(other.title), or share a bind"
+                )
+            }
+            guard client?.outputLines(["volume", "ls", "--quiet"])?.contains(name) == true else { continue }
+            throw CommandError(
+                "\(name) is a volume of docker, and would start empty in mesh; nothing was changed",
+                fix: "import it with mesh apply --from-docker, or start empty with mesh apply --ignore-docker"
+            )
+        }
+    }
+}

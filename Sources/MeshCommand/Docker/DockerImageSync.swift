@@ -1,0 +1,190 @@
+// Detects images that were built, pulled or tagged in the local docker engine after mesh stored its own image of that name.
+//
+// docker compose would run the newer image, so `mesh compose` imports it. mesh's top-level commands keep their image, and print a
+// warning.
+
+import Applications
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Orders
+import Primitives
+import SystemIO
+import Workloads
+
+/// An image's content and timestamps, used to compare docker's image with mesh's. Times are in seconds since 1970.
+struct ImageFacts {
+    /// The layers and the settings that a program sees.
+    var content: [JSON]
+    var created: Int
+    /// The time at which the image was tagged, or nil for an image that docker pulled, because docker doesn't record that time.
+    var named: Int?
+
+    enum ImportDecision { case keep, warn, take }
+
+    /// Decides whether to keep mesh's image, warn, or import this image from docker.
+    ///
+    /// - Parameters:
+    ///   - own: mesh's image, or nil if mesh has none with that name.
+    ///   - isChanged: whether docker's tag is known to have changed to another image since mesh stored its own.
+    func verdict(against own: ImageFacts?, isChanged: Bool = false) -> ImportDecision {
+        guard let own else { return named == nil ? .keep : .take }
+        guard content != own.content else { return .keep }
+        // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen the
+        // other one.
+        return isChanged || max(created, named ?? 0) > own.named ?? 0
+            ? .take : created > own.created ? .warn : .keep
+    }
+
+    init(content: [JSON], created: Int, named: Int?) {
+        (self.content, self.created, self.named) = (content, created, named)
+    }
+
+    private init(layers: JSON, settings: JSON, created: JSON, named: Int?) {
+        let lists: [JSON] = [layers] + ["Env", "Entrypoint", "Cmd"].map { settings[$0] }
+        self.init(
+            content: lists.map { .list($0.list) }
+                + ["User", "WorkingDir"].map { .text(settings[$0].text ?? "") },
+            created: created.text.flatMap(LogTime.seconds) ?? 0, named: named)
+    }
+
+    /// - Parameter json: the output of `docker image inspect`.
+    init(docker json: JSON) {
+        let tagged: Int? = json["Metadata"]["LastTagTime"].text.flatMap(LogTime.seconds).flatMap {
+            $0 > 0 ? $0 : nil
+        }
+        self.init(
+            layers: json["RootFS"]["Layers"], settings: json["Config"], created: json["Created"],
+            named: tagged ?? (json["RepoDigests"].list.isEmpty ? 0 : nil))
+    }
+
+    init(_ image: StoredImage, _ paths: MeshPaths) {
+        let json: JSON =
+            (try? ImageDocument(in: "\(paths.imageLayoutsDirectory)/\(image.hash)"))?.configuration ?? .null
+        self.init(
+            layers: json["rootfs"]["diff_ids"], settings: json["config"], created: json["created"],
+            named: Int(clamping: image.arrived / 1_000))
+    }
+}
+
+struct DockerImageSync {
+    private let request: ProjectRequest
+    private let project: ComposeProject?
+    private var store: ImageStore { ImageStore(paths: request.paths) }
+
+    init(_ request: ProjectRequest, _ files: AppliedFiles) {
+        self.request = request
+        project = files.compose?.plan.project
+    }
+
+    private static func engine(_ request: ProjectRequest) -> DockerClient? {
+        request.shouldPull || request.has(.fromDocker) ? nil : DockerConflictCheck(request).client
+    }
+
+    /// Imports docker's newer images, and then pulls or builds the images that the workloads need.
+    func prepareImages(
+        for workloads: [AppliedWorkload], among all: [AppliedWorkload], received: ReceivedProject?
+    )
+        throws
+    {
+        try importNewerImages(for: workloads)
+        var needs = ComposePrerequisites(
+            paths: request.paths, isFresh: request.shouldPull, rebuilds: request.shouldBuild,
+            received: received)
+        needs.refreshBase = importBaseImage
+        try needs.pullAndBuildImages(workloads, among: all)
+    }
+
+    private func importNewerImages(for workloads: [AppliedWorkload]) throws {
+        guard let project, let docker = DockerImageSync.engine(request) else { return }
+        var seen: Set<ImageName> = []
+        for workload in workloads {
+            for service in workload.compose?.services ?? [] where service.pulling != .always {
+                guard let name = try? ImageName(parsing: service.configuration.image.name),
+                    name.digest == nil, seen.insert(name).inserted
+                else { continue }
+                let tag: String = project.builtImageNames(of: service.service).first ?? name.shortName
+                guard let json = try docker.inspectImage(tag) else {
+                    return Notices.send(
+                        "warning: docker is not responding, so mesh cannot check it for newer images\n")
+                }
+                guard let id = json["Id"].text else { continue }
+                let sighting = DockerTagRecord(of: tag, request.paths)
+                let own: ImageFacts? = ownImage(name, of: workload.spec.workload)
+                // Ignore docker's image if mesh is about to build the service, because docker may have built it from an older checkout.
+                let isBuilt: Bool =
+                    service.build != nil && (own == nil || request.shouldBuild || service.pulling == .builds)
+                let verdict: ImageFacts.ImportDecision =
+                    isBuilt ? .keep : sighting.verdict(on: json, against: own)
+                if verdict == .take, request.has(.compose), !workload.spec.placement.update.isSet {
+                    try importImage(id, called: tag, as: name, from: docker)
+                } else if verdict != .keep {
+                    warn(of: tag, as: name, unusedBy: service.service)
+                    continue
+                }
+                sighting.record(id, beside: ownImage(name, of: workload.spec.workload))
+            }
+        }
+    }
+
+    /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
+    func importBaseImage(_ name: ImageName) throws(CommandError) {
+        guard name.digest == nil, let docker = DockerImageSync.engine(request),
+            let json = try? docker.inspectImage(name.shortName), let id = json["Id"].text
+        else { return }
+        var own: ImageFacts? { store.image(name).map { ImageFacts($0, request.paths) } }
+        let sighting = DockerTagRecord(of: name.shortName, request.paths)
+        let verdict: ImageFacts.ImportDecision = sighting.verdict(on: json, against: own)
+        if verdict == .take, request.has(.compose) {
+            do { try importImage(id, called: name.shortName, as: name, from: docker) } catch {
+                throw CommandError(error)
+            }
+        } else if verdict != .keep {
+            return warn(of: name.shortName, as: name, unusedBy: "the build")
+        }
+        sighting.record(id, beside: own)
+    }
+
+    private func importImage(_ id: String, called tag: String, as name: ImageName, from docker: DockerClient)
+        throws
+    {
+        Notices.send("mesh: importing \(tag) from docker, which has a newer image\n")
+        _ = try docker.saveImage(id, as: name, in: store, replaces: true)
+    }
+
+    private func warn(of tag: String, as name: ImageName, unusedBy user: String) {
+        Notices.send(
+            "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
+                + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
+    }
+
+    private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {
+        if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
+            return ImageFacts(image, request.paths)
+        }
+        // The image isn't stored here, but another host in the domain has it if the deployment order names it.
+        guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: request.paths),
+            order.spec?.images[name] != nil
+        else { return nil }
+        return ImageFacts(content: [], created: 0, named: Int(clamping: order.issuedAt.milliseconds / 1_000))
+    }
+
+    /// Prints a note for each image that was built or tagged in the local docker engine, because with `MESH_HOST` it isn't sent
+    /// to the remote machine.
+    static func noteUnsentImages(_ workloads: [AppliedWorkload], _ request: ProjectRequest) {
+        guard let docker = engine(request) else { return }
+        let services: [ComposeWorkload] = workloads.compactMap(\.compose).flatMap(\.services)
+        for name in Set(
+            services.filter { $0.build == nil && $0.pulling != .always }.map(\.configuration.image.name)
+        ).sorted()
+        where !name.isEmpty {
+            guard let json = try? docker.inspectImage(name) else { return }
+            guard json != .null, ImageFacts(docker: json).named != nil else { continue }
+            Notices.send(
+                "note: docker on this machine has its own image \(name), which isn't sent; push it, and use --pull always\n"
+            )
+        }
+    }
+}

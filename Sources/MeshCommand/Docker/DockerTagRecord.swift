@@ -1,0 +1,42 @@
+// Records which image a docker tag referred to when mesh last compared that tag with its own image.
+//
+// docker's timestamps aren't sufficient: docker records none for `docker load`, and adding a tag updates the time for all of the
+// image's tags.
+
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+struct DockerTagRecord {
+    private let paths: MeshPaths
+    private let file: String
+
+    init(of tag: String, _ paths: MeshPaths) {
+        self.paths = paths
+        file = "\(paths.composeDirectory)/.image-\(SHA256.hash(Array(tag.utf8)).prefix(16).hex)"
+    }
+
+    /// Decides whether docker's image should replace mesh's.
+    ///
+    /// - Parameter json: the output of `docker image inspect`.
+    func verdict(on json: JSON, against own: ImageFacts?) -> ImageFacts.ImportDecision {
+        let words: [String] = (FileBytes.text(file) ?? "").split(separator: " ").map(String.init)
+        let isSame: Bool = words.first == json["Id"].text
+        let isChanged: Bool = words.count == 2 && !isSame && Int(words[1]) == own?.named
+        let verdict: ImageFacts.ImportDecision = ImageFacts(docker: json).verdict(
+            against: own, isChanged: isChanged)
+        return verdict == .take && own != nil && isSame && json["RepoTags"].list.count > 1 ? .warn : verdict
+    }
+
+    /// Records the image id that docker's tag now refers to. Write errors are ignored, because docker's timestamps are used if
+    /// the record is missing.
+    func record(_ id: String, beside own: ImageFacts?) {
+        let text: String = "\(id) \(own?.named ?? 0)"
+        guard FileBytes.text(file) != text else { return }
+        try? PrivateDirectory.make(paths.composeDirectory, in: paths)
+        try? KeyFiles.replace(file, Array(text.utf8))
+    }
+}

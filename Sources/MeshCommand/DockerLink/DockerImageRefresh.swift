@@ -1,0 +1,61 @@
+// Loads images that mesh has built or pulled more recently into the docker engine, before a `docker` command reads them.
+
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import SystemIO
+import Workloads
+
+enum DockerImageRefresh {
+    static func prepare(for command: DockerCommandLine, _ paths: MeshPaths) throws {
+        try loadIfOutdated(command.images, paths)
+        for tag in command.removedImages {
+            guard let name = try? ImageName(parsing: tag), ImageStore(paths: paths).image(name) != nil else {
+                continue
+            }
+            Notices.send(
+                Table.sanitized(
+                    "note: mesh keeps its own image \(tag); to remove it: mesh image remove \(tag)")
+                    + "\n")
+        }
+        guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
+            return
+        }
+        // Update the image's other tags too. Adding a tag refreshes their timestamp, so an outdated one would appear newer than
+        // mesh's image.
+        let names: [JSON] = try command.images.flatMap { try docker.inspectImage($0)?["RepoTags"].list ?? [] }
+        try loadIfOutdated(names.compactMap(\.text), paths)
+    }
+
+    private static func loadIfOutdated(_ tags: [String], _ paths: MeshPaths) throws {
+        for tag in tags {
+            guard let name = try? ImageName(parsing: tag), name.digest == nil,
+                let stored = ImageStore(paths: paths).image(name),
+                let docker = try? DockerClient(unchecked: "docker"), let json = try docker.inspectImage(tag)
+            else { continue }
+            let (own, theirs): (ImageFacts, ImageFacts) = (
+                ImageFacts(stored, paths), ImageFacts(docker: json)
+            )
+            // If docker lacks the image, load it only if it didn't come from a registry, because docker pulls those itself.
+            guard
+                json == .null
+                    ? stored.index.isEmpty && docker.outputLines(["version"]) != nil
+                    : theirs.content != own.content && theirs.verdict(against: own) == .keep
+            else { continue }
+            Notices.send(
+                Table.sanitized("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
+                    + "\n")
+            let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"
+            try KeyFiles.makeDirectory(paths.incomingImagesDirectory)
+            try KeyFiles.makeDirectory(scratch)
+            defer { rmdir(scratch) }
+            try DockerImage(name: name, digest: nil, tags: [name.shortName]).load(
+                stored, by: docker, scratch: scratch, paths)
+            if let id = try docker.inspectImage(name.shortName)?["Id"].text {
+                DockerTagRecord(of: name.shortName, paths).record(id, beside: own)
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+// Finds the ends of a flow that aren't running on this host: instances on other hosts, and callers that have exited.
+
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Primitives
+import SidecarProtocol
+import Workloads
+
+struct RemoteParticipantLookup {
+    private let options: ViewOptions
+    private let paths: MeshPaths
+    @Boxed private var policy: CompiledPolicy?
+    private(set) var warning = ""
+
+    init(_ options: ViewOptions, _ paths: MeshPaths, _ policy: CompiledPolicy?) {
+        self.options = options
+        self.paths = paths
+        self.policy = policy
+    }
+
+    mutating func runningInstances(_ name: String) throws -> [FlowParticipant] {
+        ends(in: try reports(about: name))
+    }
+
+    /// Returns the running callers with this name, or else a placeholder for each exited workload with this name.
+    mutating func callers(_ name: String) throws -> [FlowParticipant] {
+        let reports = try reports(about: name)
+        let running = ends(in: reports)
+        guard running.isEmpty else { return running }
+        var seen: Set<WorkloadName> = []
+        return reports.flatMap { $0["ended"].list }
+            .compactMap {
+                $0.text.flatMap { [UInt8](hex: $0) }.flatMap { try? WorkloadConfiguration(canonical: $0) }
+            }
+            .filter { seen.insert($0.workload).inserted }
+            .map {
+                FlowParticipant(
+                    instance: FlowParticipant.ended,
+                    end: DecisionPreview.SidecarInputs(configuration: $0, standing: nil))
+            }
+    }
+
+    private mutating func reports(about name: String) throws -> [JSON] {
+        var view = try DomainView(options.value, paths, about: name) {
+            name == WorkloadName.outsideClients.description
+        }
+        defer { warning = view.warning }
+        return try view.gatherReports(HostQuery(kind: .ends, name: name)).map(
+            \.report)
+    }
+
+    private func ends(in reports: [JSON]) -> [FlowParticipant] {
+        reports.flatMap { $0["ends"].list }.compactMap { FlowParticipant(told: $0, policy) }
+    }
+}
+
+extension FlowParticipant {
+    /// The placeholder instance id of a workload that has exited.
+    static let ended = "ended"
+
+    init?(told: JSON, _ policy: CompiledPolicy?) {
+        guard
+            let end = DecisionPreview.SidecarInputs(
+                configuration: told["config"], status: told["status"],
+                subject: PolicySubjects.subject(told["leaf"]), policy: policy)
+        else { return nil }
+        self.init(instance: told["instance"].text ?? "", end: end)
+    }
+
+    /// For a caller that has exited, returns a copy with the callee's policy state, so that it is evaluated as if it were started
+    /// again.
+    func assumingRestart(beside callee: FlowParticipant?) -> FlowParticipant {
+        guard instance == FlowParticipant.ended, let callee else { return self }
+        var caller = self
+        (caller.end.standing, caller.end.policy) = (callee.end.standing, callee.end.policy)
+        return caller
+    }
+}

@@ -1,0 +1,95 @@
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+
+/// Requests a guest's certificate from one host after another, until one returns a valid answer.
+struct GuestCertificateClient {
+    let token: GuestToken
+    let key: SigningKeyPair
+    let name: String
+    let workloads: [WorkloadName]
+    /// The guest's current trust bundle, or nil if it has no saved state.
+    let bundle: TrustBundle?
+    let revoked: Set<[UInt8]>
+
+    /// The delay between connection attempts, in milliseconds. It gives the manager that created the token a head start, so that
+    /// its guests rarely depend on another manager's root.
+    private static let interval: Int = 250
+
+    /// Requests the certificate.
+    ///
+    /// - Parameter others: the addresses to try after the token's.
+    /// - Returns: the grant, with the newest trust bundle that the guest can verify, and the address that issued it.
+    func run(orAt others: [JoinToken.Address]) throws(CommandError) -> (
+        grant: TrustGrant, address: JoinToken.Address
+    ) {
+        let secret: InvitationSecret = token.code.secret
+        let request: [UInt8] = TrustRequest(host: name, issuerKey: key.publicKey).signed(by: key)
+        let handshakes: [JoinDialler.Handshake] = [
+            .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
+                GuestRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
+            },
+            // Fall back to the older handshake, because a manager built from commit `fbf1f80b` recognizes only its own tokens, by
+            // their secrets.
+            .init(secret: secret) { JoinRequest(request: request, time: .current()).encoded() },
+        ]
+        var seen: Set<JoinToken.Address> = []
+        let addresses: [JoinToken.Address] = (token.addresses + others).filter { seen.insert($0).inserted }
+        var dialler = JoinDialler(
+            addresses.map { .init(address: $0, handshakes: handshakes) }, interval: Self.interval)
+        var refusal: CommandError?
+        while let (address, session, message) = dialler.nextAnswer() {
+            let answer: GuestAnswer? =
+                session == secret
+                ? try? GuestAnswer(JoinAnswer(canonical: message)) : try? GuestAnswer(canonical: message)
+            guard let answer else { continue }
+            do throws(CommandError) { return (try verifiedGrant(in: answer, from: address), address) } catch {
+                if answer.isFinal { throw error }
+                refusal = refusal ?? error
+            }
+        }
+        throw refusal ?? dialler.failure(isForGuests: true)
+    }
+
+    private func verifiedGrant(in answer: GuestAnswer, from address: JoinToken.Address) throws(CommandError)
+        -> TrustGrant
+    {
+        let given: TrustGrant
+        switch answer.answer {
+        case .refused(let reason): throw CommandError(refusal: reason)
+        case .admitted(let grant, _, _): given = grant
+        }
+        let fix: String = "create a new token with mesh invite --guests"
+        guard token.code.matchesBundle(given.bundle) else {
+            throw CommandError(
+                "the trust domain of the host at \(address) does not match the token", fix: fix)
+        }
+        let own: TrustBundle = bundle ?? given.bundle
+        guard own.id == given.bundle.id else {
+            throw CommandError(
+                "it is for \(given.bundle.trustDomain), but this guest is in \(own.trustDomain)",
+                fix: "start the guest with an empty state directory")
+        }
+        // Use the newer of the two trust bundles, because a token created after a root rotation comes with a later one.
+        let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle)
+            .derivedForGuest(
+                taking: own.roster.statements + given.bundle.roster.statements + answer.statements)
+        guard given.issuer.guestTokenID == token.id, newest.isByCurrentManager(given.issuer, revoked: revoked)
+        else {
+            throw CommandError("the certificate from \(address) isn't signed by a current manager", fix: fix)
+        }
+        if let other = workloads.first(where: { name in !given.issuer.names.contains { $0.matches(name) } }) {
+            throw CommandError(
+                "it is for \(given.issuer.names.map(\.description).joined(separator: ", ")), and not for \(other)",
+                fix: "use a token from mesh invite --guests --may-run \(other)")
+        }
+        let grant = TrustGrant(bundle: newest, discoveryKey: given.discoveryKey, issuer: given.issuer)
+        if let objection = grant.validationError(to: key.publicKey, at: .current()) {
+            throw CommandError("the certificate from \(address) is invalid: \(objection)", fix: fix)
+        }
+        return grant
+    }
+}

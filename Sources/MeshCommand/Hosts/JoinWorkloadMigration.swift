@@ -1,0 +1,101 @@
+// Handles a host's workloads while it joins another domain. They are stopped first, because their identities change. Afterwards
+// they are restarted, unless the domain already uses their names. If the host may operate the domain, they are transferred to it,
+// as an inviting host's are.
+
+import AgentLogic
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Planning
+import Primitives
+import Volumes
+import Workloads
+
+struct JoinWorkloadMigration {
+    private let directories: DirectoryOptions
+    /// All workloads that this host runs under its own deployment orders, including mesh's internal ones.
+    let managed: [WorkloadName]
+    private var stopped: [WorkloadName] = []
+
+    init(_ directories: DirectoryOptions) throws {
+        self.directories = directories
+        let works =
+            try RunnerClient.connectIfWorkloadsExist(directories.value).map {
+                try DomainHosts(own: $0).placedWorkloads().works
+            } ?? []
+        managed = works.filter(\.shouldRun).map(\.workload)
+    }
+
+    mutating func stop() throws {
+        let names = managed.filter { !IdentityPattern.meshOwn.matches($0) }
+        guard !names.isEmpty else { return }
+        let list = names.map(\.description).joined(separator: ", ")
+        StandardError.write(
+            "mesh: stopping \(list) to change identities; use mesh restart for any that stay stopped\n"
+        )
+        stopped = names
+        let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
+        var executor = PlanExecutor(directories.value)
+        try executor.run(.change(.stop, WorkloadSelection(names, in: .host)))
+        try own.waitUntilEnded(managed)
+    }
+
+    /// Restarts the stopped workloads.
+    ///
+    /// - Parameter hasJoined: false if the join failed, and the host is still in its previous domain.
+    /// - Returns: messages for the user.
+    mutating func resume(hasJoined: Bool) -> String {
+        guard !stopped.isEmpty else { return "" }
+        defer { stopped = [] }
+        do {
+            let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
+            let taken = try DomainHosts.workloadNamesInUse(own.runner)
+            var executor = PlanExecutor(directories.value)
+            var names = [WorkloadName]()
+            for name in stopped {
+                if let (why, fix) = try restartObstacle(to: name, taken, own) {
+                    executor.outcomes.addFailure(name, "stays stopped: \(why)", fix: fix)
+                } else {
+                    names.append(name)
+                }
+            }
+            try executor.run(.change(.restart, WorkloadSelection(names, in: .host)))
+            let answer = executor.output(json: false)
+            // Don't transfer workloads to a domain whose state hasn't arrived yet, because this host's deployment orders could
+            // replace the domain's.
+            let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
+            let notes = domain.map { HostWorkloadSharing.share(with: $0, directories.value) } ?? []
+            return answer.text + answer.warning + notes.map { Table.sanitized($0) + "\n" }.joined()
+        } catch {
+            return Table.sanitized("mesh: this host's workloads stay stopped: \(error)") + "\n"
+        }
+    }
+
+    private func restartObstacle(
+        to name: WorkloadName, _ taken: Set<WorkloadName>?, _ own: DomainHosts
+    ) throws -> (why: String, fix: String)? {
+        if taken?.contains(name) == true {
+            return (
+                "the domain has a workload of that name",
+                "run mesh rm \(name) to remove the local workload; its volumes are kept"
+            )
+        }
+        if let permitted = try TrustFiles(directories.paths)?.issuer?.contents.names,
+            !permitted.contains(where: { $0.matches(name) })
+        {
+            return (
+                "this host wasn't invited to run it",
+                "join again with a token that permits it: mesh invite --may-run"
+            )
+        }
+        guard taken == nil, let spec = try own.order(of: name)?.spec, spec.needsHome else {
+            return nil
+        }
+        return (
+            "it must never run twice, and the other hosts have not responded yet",
+            "check mesh ps --wide, then run mesh restart \(name)"
+        )
+    }
+}

@@ -1,0 +1,77 @@
+// Stops and restarts this host's participation in its domain's scheduling, when the host changes domains.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+enum DomainParticipation {
+    static func leave(_ directories: DirectoryOptions) throws(CommandError) {
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else { return }
+        let takesPart = try runner.isInDomain()
+        if takesPart {
+            let names = [WorkloadName.domainStore] + (try ImageHost.managedServers(runner))
+            for name in names { _ = try runner.ask(.forget(name)) }
+            try DomainHosts(own: runner).waitUntilEnded(names)
+        }
+        // If the host was removed from the domain, wait until it has stopped its programs, which may still be in progress.
+        let isDismissed = HostMembership.dismissal(runner.paths) != nil
+        if isDismissed {
+            try runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000) {
+                () throws(CommandError) in
+                try runner.listInstances().allSatisfy { $0.process == 0 && $0.state != .waiting }
+            }
+        }
+        if takesPart || isDismissed { try terminateCarriers(runner.paths) }
+    }
+
+    /// Terminates the internal workloads that carry the host agent's traffic. The agent exits with its workload, which a host
+    /// that doesn't participate in a domain doesn't have.
+    private static func terminateCarriers(_ paths: MeshPaths) throws(CommandError) {
+        for _ in 0..<200 {
+            let carriers = try Instance.all(in: paths).filter { HostSocket.isHelperWorkload($0.workload) }
+            guard !carriers.isEmpty else { return }
+            for launcher in carriers.compactMap({ $0.report["launcher_pid"].integer }) where launcher > 1 {
+                kill(pid_t(clamping: launcher), SIGTERM)
+            }
+            usleep(100_000)
+        }
+    }
+
+    /// Restarts the waiting instances after a certificate renewal. They failed for lack of a certificate, and would otherwise
+    /// back off for up to a minute.
+    static func resume(_ directories: DirectoryOptions) throws(CommandError) {
+        if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
+            for row in try runner.listInstances()
+            where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {
+                _ = try? runner.ask(.restart(row.slot))
+            }
+        }
+        startParticipating(directories)
+    }
+
+    /// Starts participating in the domain, if this host may run other hosts' workloads. A failure is only a warning, because the
+    /// host can join without participating.
+    static func startParticipating(_ directories: DirectoryOptions) {
+        guard DomainHosts.canJoinDeployments(directories.paths) else { return }
+        do {
+            let runner = try RunnerClient.connectOrStart(directories.value)
+            _ = try runner.ask(.takePart)
+            ImageHost.startServer(runner)
+        } catch {
+            return StandardError.write(
+                "warning: this host accepts no workloads from its domain until the next mesh apply here: "
+                    + "\(error)\n")
+        }
+        if let advice = RunnerBootUnit().enable() { StandardError.write("note: \(advice)\n") }
+    }
+}
+
+extension JoinToken {
+    func isOfSameDomain(_ current: TrustFiles?) -> Bool { current.map { matchesBundle($0.bundle) } ?? false }
+}

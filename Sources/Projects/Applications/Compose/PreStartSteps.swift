@@ -1,0 +1,80 @@
+// Implements `pre_start`. Each step becomes a separate service that runs once, after the previous step and before its parent service.
+
+import Primitives
+
+enum PreStartSteps {
+    /// The keys that a step inherits from its service.
+    private static let inherited: Set<String> = [
+        "environment", "env_file", "working_dir", "secrets", "configs", "tmpfs", "depends_on", "links",
+        "extra_hosts",
+        "profiles",
+    ]
+    /// The additional keys that a step inherits if it has no image of its own.
+    private static let ofImage: Set<String> = ["image", "build", "pull_policy", "user"]
+    /// The `x-mesh` keys that a step inherits from its service.
+    private static let ofMesh: Set<String> = ["calls", "egress", "names", "hosts", "datapath"]
+    private static let own: Set<String> = [
+        "command", "image", "user", "working_dir", "environment", "privileged",
+    ]
+
+    /// Returns the project with each `pre_start` step added as a service, and the names of these services.
+    static func expanded(_ root: ComposeValue) throws(FileNote) -> (root: ComposeValue, steps: Set<String>) {
+        guard let services = root["services"],
+            services.entries.contains(where: { $0.value["pre_start"] != nil })
+        else { return (root, []) }
+        var entries: [ComposeValue.Entry] = []
+        var names: Set<String> = []
+        for service in services.entries {
+            var waiting = service.value
+            let isIdle = (waiting["deploy"]?["replicas"] ?? waiting["scale"])?.text == "0"
+            for (index, item) in (isIdle ? [] : waiting["pre_start"]?.items ?? []).enumerated() {
+                let name = "\(service.key)-pre-start-\(index + 1)"
+                guard case .mapping = item.content else {
+                    throw item.note(
+                        "a pre_start step must be a mapping, but is \(item.diagnosticDescription)",
+                        fix: "write - command: …")
+                }
+                guard services[name] == nil else {
+                    throw item.note(
+                        "this step's name \(name) is already used by a service", fix: "rename that service")
+                }
+                entries.append(
+                    .init(key: name, line: item.line, value: try step(item, of: service.key, waiting)))
+                names.insert(name)
+                let condition = item.synthesizing([
+                    "condition": item.synthesizing("service_completed_successfully")
+                ])
+                let need = item.synthesizing(["depends_on": item.synthesizing([name: condition])])
+                waiting = waiting.with(
+                    try ComposeMerge.merged(waiting, need, at: ["services", service.key]).content)
+            }
+            entries.append(.init(key: service.key, line: service.line, value: waiting))
+        }
+        return (root.setting("services", to: services.with(.mapping(entries))), names)
+    }
+
+    private static func step(
+        _ item: ComposeValue, of name: String, _ service: ComposeValue
+    ) throws(FileNote) -> ComposeValue {
+        let keys = item["image"] == nil ? inherited.union(ofImage) : inherited
+        var step = service.with(.mapping(service.entries.filter { keys.contains($0.key) }))
+        step = step.setting("volumes_from", to: item.with(.list([item.synthesizing(name)])))
+        if let networks = service["networks"] {
+            // Copy only the network names, so that the step doesn't get the service's aliases.
+            let names = try networks.pairs(separators: "").map { networks.synthesizing($0.key) }
+            step = step.setting("networks", to: networks.with(.list(names)))
+        }
+        if let mode = service["network_mode"], mode.text == "none" {
+            step = step.setting("network_mode", to: mode)
+        }
+        if let placement = service["deploy"]?["placement"] {
+            step = step.setting("deploy", to: placement.synthesizing(["placement": placement]))
+        }
+        if let settings = service["x-mesh"] {
+            let kept = settings.entries.filter { ofMesh.contains($0.key) }
+            step = step.setting("x-mesh", to: settings.with(.mapping(kept)))
+        }
+        return try ComposeMerge.merged(
+            step, item.with(.mapping(item.entries.filter { own.contains($0.key) })), at: ["services", name])
+    }
+}

@@ -1,0 +1,366 @@
+// Reads a systemd service unit, such as those in Debian's packages (systemd.service(5), systemd.exec(5)).
+//
+// Theory of operation
+//
+//   Each key becomes part of a `PlannedProgram` or produces a note, so nothing that affects the program is silently ignored.
+//   Values, including those from EnvironmentFile, are fixed when the unit is read; running `mesh apply` again picks up changes.
+//   mesh's own keys, such as `accepts=`, `calls=` and `egress=`, go in the section [X-Mesh], which systemd ignores.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct SystemdServiceReader {
+    private var file = UnitFile()
+    private let specifiers: UnitSpecifiers
+    private let host: HostFacts
+    private var program: PlannedProgram
+    private var variables: [String: String] = [:]
+
+    /// The PATH of system services.
+    static let searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+    package static func isServiceUnit(_ text: String) -> Bool {
+        text.lines.contains { line in
+            let line = line.drop { $0.isWhitespace }
+            return line.first == "[" && line.lowercased().hasPrefix("[service]")
+        }
+    }
+
+    /// Parses a unit and its drop-ins.
+    ///
+    /// - Parameters:
+    ///   - unit: the unit's name, such as `redis-server.service`, including its instance if it has one.
+    ///   - directory: the directory that contains the unit file.
+    ///   - holder: the command prefix that supervises a program that forks into the background (`Type=forking`).
+    package static func read(
+        _ text: String, unit: String, directory: String, host: HostFacts, holder: [String]
+    ) throws(FileNote) -> PlannedProgram {
+        let unit = unit.hasSuffix(".service") ? unit : printedName(text) ?? unit
+        var reader = SystemdServiceReader(
+            specifiers: UnitSpecifiers(unit: unit, host: host), host: host,
+            program: PlannedProgram(
+                name: unit.hasSuffix(".service") ? String(unit.dropLast(".service".count)) : unit, command: []
+            ))
+        do throws(FileNote) {
+            try reader.file.add(text)
+            for dropIn in UnitDropIns.dropIns(unit, in: directory, host) {
+                guard dropIn.text.utf8.count <= Limits.configurationBytesMaximum else {
+                    throw FileNote(
+                        1,
+                        "its drop-in \(dropIn.file) is longer than \(Limits.configurationBytesMaximum) bytes",
+                        fix: "shorten it")
+                }
+                try reader.file.add(dropIn.text, dropIn: dropIn.file)
+            }
+            try reader.read(holder: holder)
+        } catch { throw reader.file.resolvingLocation(error) }
+        reader.program.notes = reader.program.notes.map(reader.file.resolvingLocation)
+        return reader.program
+    }
+
+    /// Returns the unit's name from the path comment that starts the output of `systemctl cat`, whatever the saved file is called.
+    private static func printedName(_ text: String) -> String? {
+        let first = text.prefix { !$0.isLineEnd }
+        guard first.hasPrefix("# /"), first.hasSuffix(".service") else { return nil }
+        return first.split(separator: "/").last.map(String.init)
+    }
+
+    private mutating func read(holder: [String]) throws(FileNote) {
+        program.notes = UnitKeys.notes(file.entries)
+        program.directory = "/"
+        try readUser()
+        try readEnvironment()
+        try readDirectories()
+        try readLimits()
+        try readCommands(holder: holder)
+        try readRestart()
+        for entry in file.entries where entry.section == "X-Mesh" {
+            program.settings.append(.init(key: entry.key, value: entry.value, line: entry.line))
+        }
+        program.settings += PlannedProgram.Setting.permissiveDefaults(beside: program.settings)
+    }
+
+    private func lastValue(_ key: String) throws(FileNote) -> (value: String, line: Int)? {
+        guard let entry = file.last("Service", key) else { return nil }
+        return (try specifiers.expand(entry.value, entry.line), entry.line)
+    }
+
+    /// Splits a value into words before expanding specifiers, so that an expansion always stays within one word.
+    private func words(_ entry: UnitFile.Entry) throws(FileNote) -> [String] {
+        var words: [String] = []
+        for word in UnitText.words(entry.value) { words.append(try specifiers.expand(word, entry.line)) }
+        return words
+    }
+
+    // MARK: User, directories, variables
+
+    private mutating func readUser() throws(FileNote) {
+        if let (name, line) = try lastValue("User"), name != host.userName {
+            if host.userID == 0 {
+                program.user = name
+                program.preparation.user = name
+            } else {
+                program.notes.append(
+                    FileNote(
+                        line, "User=\(name) has no effect: only root can start a program as another user",
+                        fix: "apply it as root, or let it run as \(host.userName)"))
+            }
+        } else if let (value, line) = try lastValue("DynamicUser"), SystemdServiceReader.isTrue(value) {
+            program.notes.append(
+                FileNote(line, "DynamicUser has no effect: no user is created", fix: "set User="))
+        }
+        guard let (directory, line) = try lastValue("WorkingDirectory") else { return }
+        let path = directory.hasPrefix("-") ? String(directory.dropFirst()) : directory
+        guard path == "~" || path.hasPrefix("/") else {
+            throw FileNote(
+                line, "WorkingDirectory=\(directory) is not an absolute path", fix: "start the path with /")
+        }
+        program.directory = path == "~" ? host.home : path
+    }
+
+    private mutating func readEnvironment() throws(FileNote) {
+        if host.userID == 0 { setVariable("PATH=\(SystemdServiceReader.searchPath)") }
+        for entry in file.list("Service", "Environment") {
+            for word in try words(entry) where word.contains("=") { setVariable(word) }
+        }
+        for entry in file.list("Service", "EnvironmentFile") {
+            let value = try specifiers.expand(entry.value, entry.line)
+            let path = value.hasPrefix("-") ? String(value.dropFirst()) : value
+            guard let content = host.read(path) else {
+                if value.hasPrefix("-") { continue }
+                throw FileNote(
+                    entry.line, "cannot read EnvironmentFile \(path)",
+                    fix: "create it, or prefix the path with -")
+            }
+            guard content.count <= Limits.configurationBytesMaximum else {
+                throw FileNote(
+                    entry.line,
+                    "the EnvironmentFile \(path) is longer than \(Limits.configurationBytesMaximum) bytes",
+                    fix: "keep only variables in it")
+            }
+            for variable in EnvironmentFile.read(String(decoding: content, as: UTF8.self)) {
+                setVariable(variable)
+            }
+        }
+        for entry in file.list("Service", "UnsetEnvironment") {
+            for name in UnitText.words(entry.value) { variables[String(name.prefix { $0 != "=" })] = nil }
+        }
+        program.environment = variables.map { "\($0)=\($1)" }.sorted()
+    }
+
+    private mutating func setVariable(_ variable: String) {
+        let name = variable.prefix { $0 != "=" }
+        variables[String(name)] = String(variable.dropFirst(name.count + 1))
+    }
+
+    private mutating func readDirectories() throws(FileNote) {
+        for (key, base) in [
+            ("Runtime", "%t"), ("State", "%S"), ("Cache", "%C"), ("Logs", "%L"), ("Configuration", "%E"),
+        ] {
+            let mode = try lastValue("\(key)DirectoryMode").flatMap { UInt32($0.value, radix: 8) } ?? 0o755
+            var paths: [String] = []
+            for entry in file.list("Service", "\(key)Directory") {
+                for name in try words(entry) {
+                    // Ignore the part after a colon, which names a symbolic link to the directory.
+                    paths.append(try specifiers.expand(base, entry.line) + "/" + name.prefix { $0 != ":" })
+                }
+            }
+            guard !paths.isEmpty else { continue }
+            program.preparation.directories += paths.map { .init(path: $0, mode: mode) }
+            program.environment.append("\(key.uppercased())_DIRECTORY=\(paths.joined(separator: ":"))")
+        }
+    }
+
+    // MARK: Commands
+
+    private mutating func readCommands(holder: [String]) throws(FileNote) {
+        program.preparation.steps = try pidFileRemovalSteps() + steps("ExecStartPre")
+        program.preparation.laterSteps = try steps("ExecStartPost")
+        let starts = file.list("Service", "ExecStart")
+        var found: [Command] = []
+        for entry in starts { found += try commands(entry) }
+        guard let main = found.last else {
+            throw FileNote(1, "the service has no ExecStart", fix: "add ExecStart=PROGRAM to [Service]")
+        }
+        // Run all but the last command as preparation steps. Only a oneshot unit has several, which run in sequence.
+        for command in found.dropLast() {
+            program.preparation.steps.append(
+                .init(words: command.words, mayFail: command.mayFail, isPrivileged: command.isPrivileged))
+        }
+        program.command = main.words
+        if main.isPrivileged { program.user = nil }
+        try applyRootUserOverride()
+        noteIfGroupingUnit(starts.last?.line ?? 1)
+        if try lastValue("Type")?.value == "forking" { program.command = holder + main.words }
+    }
+
+    /// Returns a step that removes the unit's PID file, because a killed program leaves it behind and the next run might trust it.
+    private func pidFileRemovalSteps() throws(FileNote) -> [PreLaunchSetup.Step] {
+        guard let (name, _) = try lastValue("PIDFile") else { return [] }
+        let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
+        return [PreLaunchSetup.Step(removingPIDFile: path)]
+    }
+
+    private func steps(_ key: String) throws(FileNote) -> [PreLaunchSetup.Step] {
+        let areForRoot =
+            try lastValue("PermissionsStartOnly").map { SystemdServiceReader.isTrue($0.value) } ?? false
+        var steps: [PreLaunchSetup.Step] = []
+        for entry in file.list("Service", key) {
+            for command in try commands(entry) {
+                steps.append(
+                    .init(
+                        words: command.words, mayFail: command.mayFail,
+                        isPrivileged: command.isPrivileged || areForRoot))
+            }
+        }
+        return steps
+    }
+
+    private struct Command {
+        var words: [String]
+        var mayFail = false
+        var isPrivileged = false
+    }
+
+    /// Parses the commands of an `Exec…` line, which may hold several, separated by semicolons.
+    private func commands(_ entry: UnitFile.Entry) throws(FileNote) -> [Command] {
+        var commands: [Command] = []
+        for words in try words(entry).split(separator: UnitText.semicolon) {
+            var command = Command(words: Array(words))
+            var first = command.words[0][...]
+            var keepsVariables = false
+            var namesItself = false
+            while let prefix = first.first, "@-:+!|".contains(prefix) {
+                first.removeFirst()
+                if prefix == "-" { command.mayFail = true }
+                if prefix == "+" || prefix == "!" { command.isPrivileged = true }
+                if prefix == ":" { keepsVariables = true }
+                if prefix == "@" { namesItself = true }
+            }
+            command.words[0] = String(first)
+            // Drop the custom argv[0] that the `@` prefix introduces, because mesh can't set it and it rarely matters.
+            if namesItself, command.words.count > 1 { command.words.remove(at: 1) }
+            if !keepsVariables {
+                command.words =
+                    [command.words[0]] + UnitText.substituted(Array(command.words.dropFirst()), variables)
+            }
+            guard !first.isEmpty else {
+                throw FileNote(entry.line, "\(entry.key) has no command", fix: "add the program's path")
+            }
+            commands.append(command)
+        }
+        return commands
+    }
+
+    /// Handles `user=root` in [X-Mesh]. The workload then runs as root and knows all the host's users, and `setpriv` runs its
+    /// program as the unit's user.
+    private mutating func applyRootUserOverride() throws(FileNote) {
+        guard let entry = file.last("X-Mesh", "user") else { return }
+        guard let name = program.user else { return }
+        program.user = nil
+        guard entry.value == "root" else { return }
+        guard let account = host.account(name) else {
+            throw FileNote(
+                entry.line, "user \(name) doesn't exist on this host", fix: "create the user first")
+        }
+        let group = try lastValue("Group")?.value ?? account.group
+        program.command =
+            ["/usr/bin/setpriv", "--reuid=\(name)", "--regid=\(group)", "--init-groups", "--"]
+            + program.command
+        for variable in ["HOME=\(account.home)", "USER=\(name)", "LOGNAME=\(name)"] {
+            let isGiven = program.environment.contains { $0.hasPrefix(variable.prefix { $0 != "=" } + "=") }
+            if !isGiven { program.environment.append(variable) }
+        }
+    }
+
+    /// Adds a note if the unit only runs `true` and merely groups other units, as Debian's postgresql.service does for its clusters.
+    private mutating func noteIfGroupingUnit(_ line: Int) {
+        guard program.command.count == 1, program.command[0].hasSuffix("/true") else { return }
+        program.notes.append(
+            FileNote(
+                line, "the unit runs nothing itself, and only groups other units",
+                fix: "apply those units, such as \(program.name)@INSTANCE.service"))
+    }
+
+    private mutating func readRestart() throws(FileNote) {
+        // Default to `on-failure` except for oneshot units. Many units don't set `Restart`, but users who apply them want them
+        // kept running.
+        let isTask = try lastValue("Type")?.value == "oneshot"
+        let written = try lastValue("Restart")
+        let value = (written?.value ?? (isTask ? "no" : "on-failure")).lowercased()
+        if let written, !SystemdServiceReader.restarts.contains(written.value) {
+            // Warn about an invalid value, which systemd ignores, so that it never restarts the service.
+            let isNear = SystemdServiceReader.restarts.contains(value)
+            program.notes.append(
+                FileNote(
+                    written.line, "Restart=\(written.value) is not a valid systemd value",
+                    fix: "write Restart=\(isNear ? value : "on-failure"), which mesh assumes"))
+        }
+        program.restart =
+            switch value {
+            case "always": .always
+            case "no", "on-success": .never
+            default: .onFailure
+            }
+        for key in ["TimeoutSec", "TimeoutStopSec"] {
+            guard let (text, _) = try lastValue(key) else { continue }
+            // systemd treats zero as no limit, which is approximated here by one day.
+            let duration = UnitText.duration(text) ?? .seconds(0)
+            program.timeout = duration.nanoseconds == 0 ? .seconds(86_400) : duration
+        }
+    }
+
+    private static let restarts = [
+        "no", "on-success", "on-failure", "on-abnormal", "on-watchdog", "on-abort", "always",
+    ]
+
+    static func isTrue(_ text: String) -> Bool {
+        ["1", "yes", "y", "true", "t", "on"].contains(text.lowercased())
+    }
+}
+
+// MARK: - Limits
+
+extension SystemdServiceReader {
+    /// The setrlimit(2) resource number of each limit key on Linux.
+    private static let limits: [(key: String, resource: UInt32)] = [
+        ("LimitCPU", 0), ("LimitFSIZE", 1), ("LimitDATA", 2), ("LimitSTACK", 3), ("LimitCORE", 4),
+        ("LimitRSS", 5),
+        ("LimitNPROC", 6), ("LimitNOFILE", 7), ("LimitMEMLOCK", 8), ("LimitAS", 9), ("LimitLOCKS", 10),
+        ("LimitSIGPENDING", 11), ("LimitMSGQUEUE", 12), ("LimitNICE", 13), ("LimitRTPRIO", 14),
+        ("LimitRTTIME", 15),
+    ]
+
+    private mutating func readLimits() throws(FileNote) {
+        for (key, resource) in SystemdServiceReader.limits {
+            guard let (text, line) = try lastValue(key) else { continue }
+            let values = text.split(separator: ":", maxSplits: 1).map(SystemdServiceReader.limitValue)
+            guard let soft = values.first ?? nil, let hard = values.last ?? nil else {
+                throw FileNote(
+                    line, "\(key)=\(text) isn't a number", fix: "write a number, SOFT:HARD or infinity")
+            }
+            program.preparation.limits.append(.init(resource: resource, soft: soft, hard: hard))
+        }
+        if let (text, line) = try lastValue("UMask") {
+            guard let mask = UInt32(text, radix: 8), mask <= 0o777 else {
+                throw FileNote(line, "UMask=\(text) isn't an octal number", fix: "use a value such as 0027")
+            }
+            program.preparation.umask = mask
+        }
+        if let (text, line) = try lastValue("Nice") {
+            guard let nice = Int8(text), (-20...19).contains(nice) else {
+                throw FileNote(line, "Nice=\(text) is not valid", fix: "use a number from -20 to 19")
+            }
+            program.preparation.nice = nice
+        }
+    }
+
+    private static func limitValue(_ text: Substring) -> UInt64? {
+        if text == "infinity" { return .max }
+        let units: [Character: UInt64] = ["K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40]
+        guard let last = text.last, let unit = units[last] else { return UInt64(text) }
+        guard let product = UInt64(text.dropLast())?.multipliedReportingOverflow(by: unit) else { return nil }
+        return product.overflow ? .max : product.partialValue
+    }
+}

@@ -1,0 +1,169 @@
+// Prepares what a compose project's services need on the disk before they start: built images, and the project's own files.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import SystemIO
+import Workloads
+
+package struct ComposePrerequisites {
+    package let paths: MeshPaths
+    /// Whether existing images are fetched and built again.
+    package let isFresh: Bool
+    /// Whether built images are rebuilt, while other images are left alone.
+    package var rebuilds: Bool
+    /// Called before a build uses the stored image of a name as its base.
+    package var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
+
+    private let received: ReceivedProject?
+
+    package init(paths: MeshPaths, isFresh: Bool, rebuilds: Bool = false, received: ReceivedProject? = nil) {
+        self.paths = paths
+        self.isFresh = isFresh
+        self.rebuilds = rebuilds
+        self.received = received
+    }
+
+    /// Pulls and builds the workloads' images. Changes nothing except the stored images.
+    ///
+    /// - Parameter project: all the project's services, whose built images may be the base images of `workloads`.
+    package func pullAndBuildImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
+        throws(CommandError)
+    {
+        if !isFresh { fetchDeployedImages(workloads) }
+        // With `--pull`, skip workloads that have their own image, because it is fetched below anyway.
+        let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
+        ImageStore(paths: paths).pullAgain(followed.flatMap { $0.compose?.followedImages ?? [] })
+        let services = workloads.compactMap(\.compose).flatMap(\.services)
+        var builds = ImageBuilds(
+            (project ?? workloads).compactMap(\.compose).flatMap(\.services), paths: paths,
+            isFresh: isFresh || rebuilds,
+            pulls: isFresh)
+        builds.received = received
+        builds.refreshBase = refreshBase
+        let wanted =
+            workloads.filter { $0.compose == nil }.map { ($0.configuration.image.name, .whenMissing) }
+            + services.map { ($0.configuration.image.name, $0.pulling) }
+        var fetched: Set<String> = []
+        for (image, pulling) in wanted where !image.isEmpty && fetched.insert("\(pulling) \(image)").inserted
+        {
+            let name = try ImageArgument.name(image)
+            if !builds.buildsImage(name) { try fetch(name, pulling) }
+        }
+        for service in services where service.build != nil {
+            try builds.build(try ImageArgument.name(service.configuration.image.name))
+        }
+    }
+
+    /// Writes the workloads' secrets and configs. Writes nothing unless all of them can be read.
+    package func writeFiles(_ workloads: [AppliedWorkload]) throws(CommandError) {
+        var files: [(file: ComposeWorkload.ManagedFile, content: [UInt8], namespace: String)] = []
+        for case let workload? in workloads.map(\.compose) {
+            for file in workload.files {
+                files.append(
+                    (
+                        file, try ComposePrerequisites.content(of: file),
+                        workload.configuration.workload.namespace
+                    ))
+            }
+        }
+        for (file, content, namespace) in files { try writeFileVolume(file, content, of: namespace) }
+        try SharedVolumes.adopt(workloads, in: paths)
+    }
+
+    // MARK: Images
+
+    /// Fetches the exact images that are already deployed, so that reapplying an unchanged file changes nothing, whichever images
+    /// this manager has.
+    private func fetchDeployedImages(_ workloads: [AppliedWorkload]) {
+        let store = ImageStore(paths: paths)
+        var seen: Set<ImageName> = []
+        for workload in workloads where !workload.configuration.placement.update.isSet {
+            for case let name? in workload.configuration.images.map({ try? ImageName(parsing: $0.name) })
+            where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
+                && seen.insert(name).inserted
+            {
+                guard let digest = store.deployedDigest(of: name, in: workload.spec.workload),
+                    digest != store.dockerImportedImage(name, for: workload.spec.workload)?.digest
+                else {
+                    continue
+                }
+                do throws(CommandError) { try store.adoptDigest(digest, as: name) } catch {
+                    Notices.send(
+                        "mesh: cannot fetch the deployed image of \(name.shortName), "
+                            + "so a different version may replace it: \(error.what)\n"
+                    )
+                }
+            }
+        }
+    }
+
+    /// Enforces the pull policies `always` and `never`, and pulls the image again if `isFresh`.
+    private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.PullPolicy) throws(CommandError) {
+        let store = ImageStore(paths: paths)
+        if pulling == .never {
+            guard store.image(name) == nil else { return }
+            throw CommandError(
+                "the image \(name.shortName) is not on this host, and pull_policy: never prevents pulling it",
+                fix: "mesh image pull \(name.shortName), or mesh image import FILE")
+        }
+        if isFresh || pulling == .always {
+            do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
+                // Fall back on the local image, so that `pull_policy: always` doesn't keep a service down while its registry is
+                // unreachable.
+                guard !isFresh, store.image(name) != nil else { throw error }
+                store.warnOfStale(name, error)
+            }
+        }
+    }
+
+    // MARK: Files
+
+    static func content(of file: ComposeWorkload.ManagedFile) throws(CommandError) -> [UInt8] {
+        switch file.content {
+        case .text(let text): Array(text.utf8)
+        case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
+        case .output(let command): try SecretSources.output(of: command)
+        }
+    }
+
+    /// Writes a secret or config as a single-file volume.
+    private func writeFileVolume(
+        _ file: ComposeWorkload.ManagedFile, _ content: [UInt8], of namespace: String
+    )
+        throws(CommandError)
+    {
+        let location = paths.volumeDirectory(file.name, of: namespace)
+        try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
+        let draft = "\(location).\(getpid())"
+        try FileContent.write(content, to: draft)
+        // Open the file first, because its final owner and mode may deny this user access.
+        let descriptor: Int32 = open(draft, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw DiskSpace.writeError(location) }
+        defer { close(descriptor) }
+        fchmod(descriptor, mode_t(file.mode))
+        do { try ComposePrerequisites.changeOwner(draft, toOwnerOf: file) } catch {
+            unlink(draft)
+            throw error
+        }
+        guard fsync(descriptor) == 0, Durable.rename(draft, to: location) else {
+            throw CommandError(
+                "cannot write \(location): \(errorText(errno))", fix: "check its directory")
+        }
+    }
+
+    static func changeOwner(_ path: String, toOwnerOf file: ComposeWorkload.ManagedFile) throws(CommandError)
+    {
+        guard let owner = file.owner, owner != "0:0" else { return }
+        let run: ToolRun = try UserNamespaceRun.run(["chown", owner, path])
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "cannot change the owner of \(file.name) to \(owner): "
+                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "remove uid and gid, or allocate subordinate ids (usermod --add-subuids)")
+        }
+    }
+}

@@ -1,0 +1,58 @@
+// Transfers a host's standalone workloads to the domain, after the host has invited other hosts or has joined a domain.
+
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Planning
+import Workloads
+
+package enum HostWorkloadSharing {
+    /// Makes this host participate in the domain after it has issued an invitation, as the invited hosts will, and shares its
+    /// workloads.
+    ///
+    /// - Returns: messages for the user who issued the invitation.
+    package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {
+        do {
+            let runner: RunnerClient = try RunnerClient.connectOrStart(directories)
+            guard let domain = try DomainHosts(runner, begins: true, hasPendingInvites: true) else {
+                return []
+            }
+            return (RunnerBootUnit().enable().map { ["note: \($0)"] } ?? [])
+                + share(with: domain, directories)
+        } catch {
+            return ["note: this host will not participate in its domain until the next mesh apply: \(error)"]
+        }
+    }
+
+    /// Transfers the workloads that this host runs under its own deployment orders to the domain, as far as its operator key permits.
+    ///
+    /// - Returns: messages for the user who has invited or joined.
+    package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
+        do {
+            let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner)
+                .placedWorkloads()
+                .works
+            guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })
+            else {
+                return []
+            }
+            try domain.waitUntilSynced()
+            var executor = PlanExecutor(directories)
+            try executor.run(.share)
+            var names: [WorkloadName] = []
+            for case .place(let orders, _) in executor.plan?.operations ?? [] {
+                names += orders.map(\.name).filter { !IdentityPattern.meshOwn.matches($0) }
+            }
+            guard !names.isEmpty else { return [] }
+            return [
+                "note: this host's workloads keep running, and now belong to the domain: "
+                    + "\(names.map(\.description).joined(separator: ", "))"
+            ]
+        } catch {
+            return [
+                "note: this host's workloads keep running only here until they are applied again: \(error)"
+            ]
+        }
+    }
+}

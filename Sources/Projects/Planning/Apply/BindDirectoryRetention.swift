@@ -1,0 +1,39 @@
+// Keeps a writable bind mount at its previous directory if the project is applied from a checkout that has none of the mount's files.
+
+import Applications
+import Identity
+import Workloads
+
+struct BindDirectoryRetention {
+    private let draft: PlanDraft
+    /// Whether the project arrived over ssh, and so is in a directory that the user didn't choose.
+    private let isReceived: Bool
+
+    init(_ draft: PlanDraft, isReceived: Bool) {
+        self.draft = draft
+        self.isReceived = isReceived
+    }
+
+    func retainDirectories(_ workloads: inout [AppliedWorkload]) {
+        let ordered = Set(
+            draft.facts.specs.flatMap { spec in spec.mounts.map { spec.qualifiedName(ofVolume: $0.volume) } })
+        for (index, workload) in workloads.enumerated() {
+            for (number, mount) in workload.spec.mounts.enumerated() where mount.isBackedByImplicitVolume {
+                let volume: String = workload.spec.qualifiedName(ofVolume: mount.volume)
+                guard let path = mount.origin?.path, !path.isEmpty,
+                    let former = draft.textAnswer(.bindDirectory(volume)), former != path,
+                    draft.exists(former),
+                    draft.textAnswer(.realPath(former)) != draft.textAnswer(.realPath(path))
+                else { continue }
+                let isKept: Bool =
+                    draft.state(of: path) != .filled && (isReceived || ordered.contains(volume))
+                if isKept { workloads[index].spec.mounts[number].origin?.path = former }
+                let note: String =
+                    isKept
+                    ? "note: \(path) has no files, so the bind stays at \(former)"
+                    : "note: \(path) replaces \(former) as a bind; the former directory keeps its files"
+                if !draft.plan.notes.contains(note) { draft.plan.notes.append(note) }
+            }
+        }
+    }
+}

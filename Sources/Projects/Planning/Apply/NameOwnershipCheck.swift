@@ -1,0 +1,93 @@
+// Ensures that a workload name has one owner: a host without operator rights can't start a workload that its domain runs.
+//
+// If any name in a command's files belongs to the domain, nothing is started or changed. While the domain is unreachable, this
+// host's last known state of it is used, and workloads that must never run twice aren't started at all.
+
+import AgentLogic
+import Identity
+import Orders
+import Placement
+import Workloads
+
+struct NameOwnershipCheck {
+    private let draft: PlanDraft
+    private var facts: DomainFacts { draft.facts }
+
+    init(_ draft: PlanDraft) { self.draft = draft }
+
+    func validate(_ applied: [WorkloadSpec]) throws(PlanRefusal) {
+        guard let invited = facts.invitedNames else { return }
+        let specs: [WorkloadSpec] = applied.filter { spec in
+            facts.operatorNames?.contains { $0.matches(spec.workload) } != true
+        }
+        if let domain = facts.domain { try rejectNamesInUse(specs, by: domain) }
+        let barred: [WorkloadName] = specs.map(\.workload).filter { name in
+            !invited.contains { $0.matches(name) }
+        }
+        guard barred.isEmpty else {
+            throw .invalid(
+                "this host isn't permitted to run \(barred.map(\.description).joined(separator: ", ")); "
+                    + "nothing was changed",
+                fix:
+                    "apply it on the host that invited this one, or join again with a join token that "
+                    + "permits it: mesh invite"
+                    + " --may-run, and mesh join --leave")
+        }
+    }
+
+    private func rejectNamesInUse(_ specs: [WorkloadSpec], by domain: ScopeFacts) throws(PlanRefusal) {
+        let names = Set(specs.map(\.workload))
+        let taken: [PlacedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
+            names.contains($0.workload)
+        }
+        guard taken.isEmpty else { throw refusal(of: taken, domain.view.hosts) }
+        // Ignore workloads that already have a deployment order on this host, because this command doesn't start them.
+        guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
+            !draft.boolAnswer(.knowsDomain)
+        else { return }
+        throw .invalid(
+            "too few hosts are reachable to rule out that \(first.workload) runs elsewhere; it must never"
+                + " run twice, so nothing was changed",
+            fix: "apply it again once more hosts are reachable (mesh ps --wide), or apply it on one of them")
+    }
+
+    private func refusal(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost]) -> PlanRefusal
+    {
+        let own: [String] = works.map(\.workload).filter { facts.own.orders[$0] != nil }.map(\.description)
+        let rest: String =
+            own.isEmpty
+            ? ""
+            : "; this host also has a local duplicate, which you can remove with mesh rm "
+                + "\(own.joined(separator: " "))"
+        return .invalid(
+            "the domain \(works.map { statusDescription(of: $0, hosts) }.joined(separator: ", and ")); nothing was changed",
+            fix: operatorAdvice(of: works, hosts) + rest)
+    }
+
+    private func statusDescription(of work: PlacedWorkloadList.PlacedWorkload, _ hosts: [ViewedHost])
+        -> String
+    {
+        let places: [String] = hosts.filter { host in
+            host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == work.workload }
+        }.map(\.hostStatus.host)
+        if !places.isEmpty { return "runs \(work.workload) on \(places.sorted().joined(separator: ", "))" }
+        if !work.shouldRun { return "has \(work.workload), which is stopped" }
+        return work.homeHost.isEmpty
+            ? "has \(work.workload), which no host runs now"
+            : "has \(work.workload), which waits for \(work.homeHost)"
+    }
+
+    /// Returns advice that names a host from which these workloads can be changed.
+    private func operatorAdvice(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost])
+        -> String
+    {
+        let able: [ViewedHost] = hosts.filter { host in
+            works.allSatisfy { host.hostStatus.details.mayDeploy($0.workload) }
+        }
+        let key: String = "give this host an operator key: mesh trust operator-key"
+        if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }
+        if let advice = draft.textAnswer(.managerAdvice) { return advice }
+        guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
+        return "apply it on \(host.hostStatus.host) once that host is reachable, or \(key)"
+    }
+}
