@@ -9,8 +9,8 @@ package final class PointInTimeVolumes {
     /// The volumes' paths within `directory` to pass to tar, spelled so that tar follows volumes that are links.
     package private(set) var members: [String]
     package private(set) var pauseMilliseconds = 0
-    /// The reason why the snapshot failed, in which case `directory` has the live files, which may change while being read.
-    /// Otherwise nil.
+    /// The reason why the snapshot failed, or nil if it didn't. After a failure, `directory` has the live files, which may change
+    /// while being read.
     package private(set) var doubt: String?
     private var store: SnapshotStore?
 

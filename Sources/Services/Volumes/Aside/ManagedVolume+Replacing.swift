@@ -38,8 +38,8 @@ extension ManagedVolume {
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {
             var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
-            // Record now whether the directory has entries, so that the start check detects a change even if the service stays
-            // stopped for long.
+            // Record now whether the directory has entries. The check before a service starts can then detect a change, even if
+            // the service stays stopped for a long time.
             record.hadEntries = (try? MarkerAttribute.observedState(of: source))?.isEmpty == false
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: source) {
                 record.marked = marker.point
@@ -95,7 +95,8 @@ extension ManagedVolume {
             + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
     }
 
-    /// Sets the directory aside but retains its records, so that its services wait if no replacement content arrives.
+    /// Sets the directory aside but retains its records, so that the volume's services wait if no replacement content arrives.
+    /// Does nothing if the volume has no lineage record.
     func setAsideKeepingRecords(_ paths: MeshPaths) throws {
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {

@@ -23,7 +23,7 @@ package enum OrphanedLayerCleanup {
         exit(failures.isEmpty ? 0 : 1)
     }
 
-    /// Cleans up the directories of all departed instances, and returns an error for each directory that remains.
+    /// Cleans up the directories of all departed instances, and returns an error for each cleanup that failed.
     package static func sweep(_ paths: MeshPaths) -> [CommandError] {
         func left() -> [String] {
             FileBytes.names(in: paths.imageChangesDirectory).filter {
@@ -78,7 +78,8 @@ package enum OrphanedLayerCleanup {
         }
     }
 
-    /// Returns whether the workload is still deployed with the same image. Otherwise its container files are discarded, as in Docker.
+    /// Returns whether the workload is still deployed with the same image, or with an image that can't be compared. Otherwise its
+    /// container files are discarded, as in Docker.
     private static func isDeployedWithSameImage(
         _ changes: String, of workload: WorkloadName, _ paths: MeshPaths
     )

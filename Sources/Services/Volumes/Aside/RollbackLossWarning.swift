@@ -9,7 +9,7 @@ import Workloads
 package struct RollbackLossWarning {
     package let text: String
 
-    /// Returns nil unless `title` names a set-aside version of a volume that belongs to a service.
+    /// Returns nil unless `title` names a set-aside version of a service's volume. The `@edits` directory doesn't count as a version.
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),

@@ -11,7 +11,7 @@ import Workloads
 
 package struct VolumeRemoval {
     package private(set) var outcomes: [(volume: ManagedVolume, text: OutcomeText)] = []
-    /// A warning line for each copy that remains on another host.
+    /// A warning line for each host that still has a copy.
     package private(set) var warning: String = ""
     private var removedVolumes: [String] = []
     /// The volumes whose copies were removed, keyed by the host that stored the copies.
@@ -73,7 +73,8 @@ package struct VolumeRemoval {
         }
     }
 
-    /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses homes by them.
+    /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses home hosts from those
+    /// statuses.
     package func waitUntilReported() throws(CommandError) {
         guard let hosts = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
             return

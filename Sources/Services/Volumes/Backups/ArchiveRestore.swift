@@ -13,8 +13,8 @@ import SystemIO
 import Workloads
 
 enum ArchiveRestore {
-    /// The script that unpacks the archive. The archive's root becomes the volume, unless it has a single entry without a `./`
-    /// prefix, as mesh's own archives do. That entry then becomes the volume, whatever its name.
+    /// The script that unpacks the archive. If the archive has a single top-level entry and doesn't start with `./`, as in mesh's
+    /// own archives, that entry becomes the volume, whatever its name. Otherwise the archive's root becomes the volume.
     private static let script = """
         set -e
         umask 022

@@ -103,7 +103,8 @@ struct BackupDestination {
 }
 
 extension VolumeRecord.BackupStatus {
-    /// The placeholder id of a repository to which an earlier release has written backups from another host.
+    /// Stands in for the id of a repository that has backups but no recorded id, as after backups by an earlier release on
+    /// another host.
     static let unknownRepository = "unknown"
 
     var hasRepository: Bool { time != 0 || !repository.isEmpty }

@@ -57,7 +57,7 @@ package struct BackupKey {
         }
     }
 
-    /// Returns the key that this host last saved for the first of `volumes` that has a saved key.
+    /// Returns the most recently saved key of the first volume in `volumes` that has a saved key on this host.
     package static func lastSavedKey(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
         volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
             .first

@@ -133,9 +133,9 @@ package enum BackupRestore {
         }
     }
 
-    /// Starts the service on this host if its home host is down and no longer listed in the domain.
+    /// Starts the service on this host if its home host is no longer listed in the domain and this host may run and operate it.
     ///
-    /// - Returns: a line that reports the start or suggests the next step, or an empty string if no service is waiting.
+    /// - Returns: a line that reports the start or suggests the next step. Empty unless the service's home host is known to be down.
     package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths),
             let group = try? hosts.group(withVolume: volume.qualifiedName), !group.home.isEmpty,

@@ -30,8 +30,8 @@ struct MismatchedKeyFiles {
     /// can resume.
     private func backupFiles() throws -> [String] {
         guard try !command.runUnchecked(["check", "--no-lock"]).hasSucceeded else { return [] }
-        // List the packs first. No backup can start while an undecryptable index exists, so if one is found, none of these packs
-        // belongs to a running backup.
+        // List the packs before reading the indexes. No backup can start while an undecryptable index exists. If such an index is
+        // found, none of the listed packs therefore belongs to a running backup.
         let packs = FileBytes.names(in: directory.path + "/data").flatMap {
             directory.names(in: "data/" + $0)
         }

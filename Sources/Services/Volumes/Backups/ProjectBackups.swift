@@ -46,7 +46,8 @@ package struct ProjectBackups {
 
     /// Returns the backups that a restore would use, each with one of its volumes.
     ///
-    /// A backup id selects the backup of one volume group. The project's other groups then use their backups from the same round.
+    /// A backup id selects the backup of one volume group, and the project's other groups use their backups from the same round.
+    /// The result is empty if the id matches several backups.
     package func selectedBackups(by choice: BackupRules.Choice) -> [(
         volume: String, backup: BackupRules.Backup
     )] {

@@ -131,8 +131,8 @@ extension Restic {
             return (try? repositoryID(by: trial)) != nil
         }
         guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
-        // A key file is mismatched if it hides the matching file, because restic skips key files of other passwords. Try twice to
-        // rule out a transient failure.
+        // restic skips key files of other passwords, so a key file is mismatched if trying it first makes the open fail. Try
+        // twice to rule out a transient failure.
         return (
             fitting,
             try names.filter { try $0 != fitting && !opens([$0, fitting]) && !opens([$0, fitting]) }
@@ -144,8 +144,8 @@ extension Restic {
     private func repair(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String? {
         guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
         command.keyHint = fitting
-        // Also check on the first open, because the second master key may have another password. Only a directory needs this,
-        // because a backup host never replaces a config.
+        // Also check on the first open, because the second master key may have another password. Only a local directory needs the
+        // check, because a backup host never replaces a config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
             let count = try MismatchedKeyFiles(
                 directory: RepositoryDirectory(path: directory), command: command

@@ -92,7 +92,7 @@ final class Restic {
     /// another host is using the repository.
     func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
-        // Delete nothing if a volume has been put on hold meanwhile, because it then has no lineage (version history) to compare.
+        // Delete nothing if a volume is now on hold. A held volume has no lineage (version history) to compare the backups with.
         guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
         let expired: [String] = try backups().expiredBackups(
             of: volumes, lineages, keeping: Int(clamping: count)
@@ -154,8 +154,8 @@ final class Restic {
             fix: "wait for that program; a lost host's lock expires after 30 minutes")
     }
 
-    /// Runs a restic command, and retries if it may have collided with another host's. Even a lock-free command can fail if that
-    /// host removes files.
+    /// Runs a restic command, and retries if it may have collided with another host's command. Even a lock-free command can fail
+    /// if the other host removes files.
     ///
     /// - Returns: nil if the repository is still locked after `waitingSeconds`.
     private func run(

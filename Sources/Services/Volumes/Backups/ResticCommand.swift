@@ -14,7 +14,7 @@ struct ResticCommand {
     var repository: String
     var key: BackupKey
     var variables: [String: String] = [:]
-    /// The key file that restic is to try first.
+    /// The key file that restic should try first.
     var keyHint: String?
     var relay: RepositoryRelay?
     var progress: RestoreProgress?

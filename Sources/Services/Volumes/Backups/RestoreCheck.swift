@@ -1,6 +1,6 @@
 // Tests a backup by starting a trial instance of the service on the restored volumes, and waiting until its health checks pass.
 //
-// The trial runs alongside the real service under another name, with no peers, egress or ports. It sees host directories read-only.
+// The trial runs alongside the real service under another name, with no peers, egress or ports. Host directories are mounted read-only.
 
 import AgentLogic
 import Applications
@@ -22,7 +22,8 @@ struct RestoreCheck {
     private let name: WorkloadName
     private let paths: MeshPaths
 
-    /// Returns a trial run for each of the group's services that has a health check, no dependencies and no schedule.
+    /// Returns a trial run for each of the group's services that has a health check, no dependencies and no schedule. Returns
+    /// none if the backup settings disable trial starts.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
         guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(

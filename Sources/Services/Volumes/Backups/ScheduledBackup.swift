@@ -40,8 +40,8 @@ package struct ScheduledBackup {
         (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).matching(for: settings)
     }
 
-    /// The job's name. It changes when the settings change or the key or backup host becomes available, which makes the job run
-    /// immediately.
+    /// The job's name. The name changes with the settings and volumes, and with the availability of the key or backup host. A new
+    /// name makes the job run immediately.
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
@@ -53,8 +53,8 @@ package struct ScheduledBackup {
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
-    /// Whether the job should run: a backup is due, or the repository's id is unrecorded, as after an earlier release. Opening
-    /// the repository repairs it and records the id.
+    /// Whether the job should run: a backup is due, or the repository's id is unrecorded, as after an upgrade from an earlier
+    /// release. Opening the repository repairs it and records the id.
     package var isDue: Bool { isBackupDue || state.repository.isEmpty }
 
     /// The volumes that have no recorded backup.
@@ -67,8 +67,8 @@ package struct ScheduledBackup {
 
     private var isBackupDue: Bool {
         guard volumesWithoutBackup.isEmpty else { return true }
-        // Back up a newly merged group immediately, because its parts' backups are from different times. But don't supersede
-        // backups that were only discovered in the repository.
+        // Back up a newly merged group immediately, because the backups of its parts are from different times. The exception is a
+        // backup that this host only found in the repository, which must not be superseded.
         if state.jointKey != multiPartGroupKey, !multiPartGroupKey.isEmpty, state.time > state.foundTime,
             state.trouble.isEmpty
         {
@@ -160,8 +160,8 @@ package struct ScheduledBackup {
         return true
     }
 
-    /// Runs the weekly restore test if it is due. Restores into the snapshot's directory, where the snapshot has shown that there
-    /// is space.
+    /// Runs the weekly restore test if it is due. The test restores into the snapshot's directory, which has just had enough
+    /// space for the same data.
     private func testRestoreIfDue(_ restic: Restic, in store: SnapshotStore) throws {
         let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime

@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 package final class CopySender {
-    /// The age below which an unchanged copy isn't refreshed in routine runs, so that its host isn't contacted.
+    /// Routine runs don't refresh an unchanged copy that is younger than this, to avoid contacting the copy's host.
     private static let idleMilliseconds: UInt64 = 45_000
 
     private let group: VolumeGroup
@@ -94,8 +94,8 @@ package final class CopySender {
             for: link.peer.host, in: snapshot.store)
     }
 
-    /// Updates the copy on `host`. If the content is unchanged, only refreshes the copy's timestamp, which needs no new lineage
-    /// point and so no local write.
+    /// Updates the copy on `host`. If the content is unchanged, only refreshes the copy's timestamp. That needs no new entry in
+    /// the version history, and therefore no local write.
     ///
     /// - Parameter isRoutine: whether an unchanged copy that is still recent may be skipped.
     private func renew(on host: String, holder: HostStatus?, isRoutine: Bool) throws {

@@ -106,8 +106,8 @@ package struct GroupMove {
 
     private func sendSnapshot(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
-            // Omit the workloads in the last pass, because the home host has processed the group's stop by then, so its orders
-            // are current.
+            // Omit the workloads in the last pass. By then the home host has processed the group's stop, which shows that its
+            // orders are current.
             let answer = try source.renew(
                 group.volumes[0], to: host, isLast: isLast, workloads: isLast ? [] : group.workloads)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }

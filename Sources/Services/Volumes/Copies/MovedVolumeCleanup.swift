@@ -65,8 +65,8 @@ package enum MovedVolumeCleanup {
         }
     }
 
-    /// Returns the volumes that are unchanged since they were last copied to the new home host, if that host confirms that its
-    /// data descends from them.
+    /// Returns the volumes that are unchanged since they were last copied to the new home host, and from which that host's data
+    /// descends.
     private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
         guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
@@ -82,24 +82,24 @@ package enum MovedVolumeCleanup {
         }.map(\.key)
     }
 
-    /// Returns whether the volumes are unchanged since a move sent them, and the new home host confirms that its data descends
-    /// from them.
+    /// Returns whether the volumes are unchanged since a move sent them, and the new home host's data descends from them. Descent
+    /// isn't checked if that host runs a release without lineages.
     private static func isFullyTransferred(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
         guard let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024),
             receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
         let own: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
-        // Require a lineage for each existing volume. A directory on a reattached disk may have lost it, and then descent can't
-        // be proved.
+        // Require a lineage (version history) for each existing data volume. A directory on a reattached disk may have lost its
+        // lineage, and descent then can't be proved.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
             own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         return isKnown && CopyRules.mayDelete(own, beside: there)
     }
 
-    /// Queries the home host for its volumes' lineages. Returns nil if it runs an earlier release without lineages. Throws if it
-    /// doesn't respond, so that the job is retried.
+    /// Queries the home host for its volumes' lineages. Returns nil if that host isn't listed, or runs an earlier release without
+    /// lineages. Throws if it doesn't respond, so that the job is retried.
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
     {
         guard let hosts = try DomainHosts.connectIfSynced(paths)?.allHosts() else {

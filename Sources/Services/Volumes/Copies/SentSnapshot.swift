@@ -21,7 +21,7 @@ struct SentSnapshot {
 }
 
 extension SentSnapshot {
-    /// Returns nil unless the snapshot in `directory` is the same that `host` acknowledged.
+    /// Returns nil unless the snapshot in `directory` is the one that `host` acknowledged.
     init?(to host: String, in directory: String) {
         guard let bytes = FileBytes.read(SentSnapshot.file(for: host, in: directory)),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)), let digest = try? fields.bytes(0),

@@ -22,7 +22,7 @@ package enum StandbyImages {
         Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
     }
 
-    /// Returns the spec's images that this host lacks.
+    /// Returns the images that the spec pins by digest and that this host lacks.
     static func missingImages(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)

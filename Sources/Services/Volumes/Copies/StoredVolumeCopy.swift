@@ -70,8 +70,8 @@ package struct StoredVolumeCopy {
         return failure
     }
 
-    /// Stores the offered record if the copy already matches `digest`, and returns whether it did. An old lineage point is
-    /// harmless here, because no content changes.
+    /// Stores the offered record if the copy already matches `digest` and is usable, and returns whether it did. The record may
+    /// name an old version, which is harmless because no content changes.
     package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, CopyRules.isSame(offered, as: held),
@@ -91,8 +91,8 @@ package struct StoredVolumeCopy {
         unlink(offerFile)
     }
 
-    /// Completes a transfer that a crash interrupted. Otherwise the record could name an older lineage point than the content
-    /// has, and a home host at that point could overwrite the content.
+    /// Completes a transfer that a crash interrupted. Otherwise the record could name an older version than the content has, and
+    /// a home host at that older version could overwrite the content.
     private func finishTransfer() throws {
         guard let bytes = FileBytes.read(offerFile) else { return }
         try receiver.replayJournal()
@@ -138,8 +138,8 @@ package struct StoredVolumeCopy {
                 try volume.replace(
                     by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
             }
-            // Write these records before the copy's record is removed, so that a request repeated after a crash finds at least
-            // one of them.
+            // Write the volumes' records before the copy's record is removed. A request that is repeated after a crash then finds
+            // at least one of the two.
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
                 (own.backups, own.takeover) = (record.backups, takeover)
@@ -215,8 +215,8 @@ package struct StoredVolumeCopy {
     ///   - take: receives the directory that contains each volume under its name.
     private func unpack(_ record: VolumeRecord, keepsOnePoint: Bool, _ take: (String) throws -> Void) throws {
         try receiver.replayJournal()
-        // Rename the store first, because the volume will share its files, which later updates must not touch. An interrupted
-        // attempt has already renamed it.
+        // Rename the store first, because the new volumes will share the store's files, and later updates must not touch those.
+        // An interrupted attempt may have renamed the store already.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()

@@ -22,7 +22,7 @@ import Workloads
 package struct BindEdits {
     private let bind: RelocatedBindMount
     private let paths: MeshPaths
-    /// The baseline listing of the directory, or nil if there is nothing to compare.
+    /// The baseline listing of the directory, or nil if there is nothing to compare or the directory is too large.
     private var listing: FileListing?
     private var current: [String: FileState] = [:]
     private var isCheckout: Bool = false

@@ -13,7 +13,7 @@ package struct EditWriter {
     private let root: FileLocation
     /// The directory that keeps the former versions of replaced and removed files.
     private let aside: String
-    /// The paths that are mount points in running programs, which wouldn't see a replacement file of the same name.
+    /// The paths that running programs have mounted. Those programs wouldn't see a replacement file of the same name.
     private let mounts: Set<String>
 
     /// Applies the encoded `FileEdits` to `volume` in a worker process, and returns the encoded `EditReview`.
@@ -243,7 +243,8 @@ package struct EditWriter {
 }
 
 extension FileEdits.Edit {
-    /// Returns the state of the home host's file. The file is hashed if the user's versions are, so that they can be compared.
+    /// Returns the state of the home host's file. The hashing size limit is raised to cover the user's hashed versions, so that
+    /// the files can be compared.
     fileprivate func currentState(at place: FileLocation) -> FileState? {
         let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
         let limit: Int = max(FileState.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))

@@ -14,7 +14,8 @@ struct FileEdits: Equatable {
         var content: [UInt8] = []
     }
 
-    /// The maximum number of removed files. More are treated as a cleanup of the unused directory, and aren't applied to the volume.
+    /// The maximum number of removed files. If the user removes more, the removals count as a cleanup of the unused directory,
+    /// and aren't applied to the volume.
     private static let removalsMaximum: Int = 20
 
     /// The edits in order of application: removals first, and each directory before its new files.

@@ -33,8 +33,8 @@ struct FileListing: Equatable {
         "\(paths.originsDirectory)/\(volume)"
     }
 
-    /// Returns the path of the listing of a directory that never held the volume's data. It is a hidden file next to the original
-    /// directory's listing.
+    /// Returns the path of the listing for a checkout, which is a directory that never held the volume's data. The listing is a
+    /// hidden file next to the original directory's listing.
     private static func file(for volume: String, checkout directory: String, _ paths: MeshPaths) -> String {
         let hash: String = BLAKE2b.hash(Array("\(volume):\(directory)".utf8), count: 16).hex
         return "\(FilePath.directory(of: file(for: volume, paths)))/\(checkoutPrefix)\(hash)"
@@ -126,8 +126,8 @@ extension FileListing {
             (entries ?? [:]).filter { $0.value.kind != .directory && $0.value.modified > leftAt }.keys)
     }
 
-    /// Returns bounds on the time when a program last wrote to the directory. Mistaking such a write for a user's edit would
-    /// damage the data.
+    /// Returns bounds on the time when a program last wrote to the directory, or nil if that time is unknown. Mistaking such a
+    /// write for a user's edit would damage the data.
     private static func lastUse(of bind: RelocatedBindMount, _ paths: MeshPaths) -> (
         earliest: Int, latest: Int
     )? {
@@ -154,7 +154,8 @@ extension FileListing {
 }
 
 extension RelocatedBindMount {
-    /// Saves a listing of each user directory that holds the group's data. Called for a move, after the group's programs have exited.
+    /// Saves a listing of each user directory that holds the group's data. Call this during a move, after the group's programs
+    /// have exited.
     package static func saveListingsForMove(of group: VolumeGroup, _ paths: MeshPaths) {
         for bind in all(of: group, paths)
         where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {

@@ -18,7 +18,7 @@ struct FileState: Equatable {
     let size: Int
     /// The modification time, in nanoseconds since 1970.
     let modified: Int
-    /// The content's hash, which is empty for a large or unreadable file.
+    /// The content's hash. Empty if the entry wasn't hashed, such as a directory or a large or unreadable file.
     var hash: [UInt8] = []
 
     func hasContent(of other: FileState) -> Bool {

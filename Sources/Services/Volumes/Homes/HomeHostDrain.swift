@@ -9,7 +9,7 @@ import Placement
 import Workloads
 
 package enum HomeHostDrain {
-    /// Moves the workloads whose home is `host` to other hosts. Workloads that no other host can take stay.
+    /// Moves the workloads whose home is `host` to other hosts. A workload stays if no other host can take it.
     ///
     /// - Parameter namespaces: the projects whose data stays.
     /// - Returns: a line for each move that has failed.

@@ -169,8 +169,8 @@ package struct LostHostFailover {
         }
     }
 
-    /// Requests that `host` turn its copy into live volumes. Retries, because after a manager's removal that host may not yet
-    /// have the new roots and orders, and a restart of its agent takes five seconds.
+    /// Requests that `host` turn its copy into live volumes. Retries for two reasons: after a manager's removal, `host` may not
+    /// yet have the new roots and orders; and a restart of its agent takes five seconds.
     static func adopt(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
@@ -200,7 +200,7 @@ package struct LostHostFailover {
 
     /// Waits until the named services have started, except those whose home is still the lost `host`.
     ///
-    /// - Returns: a line for each service that no host runs.
+    /// - Returns: a line for each service that failed to start in time.
     package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts)
         throws
         -> String
@@ -227,7 +227,7 @@ package struct LostHostFailover {
 
     /// Starts the services of a host that has just been removed.
     ///
-    /// - Parameter names: the result of `services` from before the removal.
+    /// - Parameter names: the services that the host had to run, as determined before the removal.
     /// - Returns: a report on the started and the waiting services, and whether all services are running.
     package static func startServicesAfterRemoval(
         of host: String, services names: [WorkloadName], _ paths: MeshPaths

@@ -76,8 +76,8 @@ package struct ServicePause {
         do { try resume() } catch { Notices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
     }
 
-    /// Submits the resumption orders that the home host has stored. The runner verifies each, and rejects those superseded by a
-    /// later order.
+    /// Submits the resumption orders that the home host has stored. The runner verifies each order, and rejects any that a later
+    /// order has superseded.
     package static func resume(by orders: [[UInt8]], _ hosts: DomainHosts) {
         for order in orders { _ = try? hosts.ask(.place(order)) }
     }

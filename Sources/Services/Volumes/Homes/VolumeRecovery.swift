@@ -1,5 +1,5 @@
-// Applies a user's decisions about a blocked volume, or about replacing a volume's content. They take effect on the volume's home
-// host, whichever manager runs the command.
+// Applies a user's decisions about a blocked volume, or about replacing a volume's content. The decisions take effect on the
+// volume's home host, whichever manager runs the command.
 
 import AgentLogic
 import HostClient
@@ -101,7 +101,7 @@ package enum VolumeRecovery {
     }
 
     /// Throws while the project is moving between hosts. A backup has the whole project's data, but only the services on one host
-    /// would use it.
+    /// would use the restored data.
     static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try groupWithLiveHome(volume, paths), hosts.mayOperate(group) else {
             return
@@ -223,7 +223,7 @@ package enum VolumeRecovery {
     }
 
     /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
-    /// restarted the service.
+    /// restarted the service. Skips the check if the home host is this host, or its release can't copy volumes.
     private static func requireHomeReachable(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths)
         throws
     {

@@ -12,7 +12,7 @@ import Workloads
 package struct VolumeRestoration {
     package enum Source: Equatable {
         case copy
-        /// A backup from the repository at `place`, or from the service's configured destination if that is nil.
+        /// A backup from the repository at `place`, or from the service's configured destination if `place` is nil.
         case backup(place: String?, BackupRules.Choice = .newest)
         case file(String)
     }
@@ -132,8 +132,8 @@ package struct VolumeRestoration {
         {
             !$0.isEmpty
         }
-        // Only an unused backup is a failure. An archive may be restored for later use, before other volumes or before an apply
-        // that names this host.
+        // Only an unused backup counts as a failure. An archive may be restored for later use, for example before an apply that
+        // assigns the service to this host.
         isInEffect = isInEffect && (isUsed || !isBackup)
     }
 

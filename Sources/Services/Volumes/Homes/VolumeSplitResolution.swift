@@ -18,8 +18,8 @@ package enum VolumeSplitResolution {
         let group: VolumeGroup = try connectedGroup(split, hosts)
         try validate(group, of: split, on: host, hosts)
         try group.rehome(on: host, hosts)
-        // The chosen host may block its volumes because of a copy from the other side, which the user has just rejected. Wait to
-        // see whether it does.
+        // The chosen host may block its volumes because of a copy from a home host that the user has just rejected. Wait to see
+        // whether it does.
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details

@@ -1,4 +1,4 @@
-// Queries a host directly for its current volumes and copies. Its gossiped status may be older, and isn't signed.
+// Queries a host directly for its current volumes and copies, because the host's gossiped status may be older and isn't signed.
 
 import AgentLogic
 import Glibc
@@ -32,8 +32,8 @@ package enum HostInventory {
         return status
     }
 
-    /// Returns the inventory to send to another host. Re-examines each directory first, because it may have changed and that host
-    /// may delete data based on the result.
+    /// Returns the inventory to send to another host. Re-examines each directory first, because the directory may have changed,
+    /// and the other host may delete data based on the result.
     package static func verifiedInventory(_ paths: MeshPaths) -> HostStatus {
         var status: HostStatus = localInventory(paths)
         status.volumes.formUnion(
@@ -127,7 +127,8 @@ package enum HostInventory {
         isFresh(choiceFile(of: volume, paths))
     }
 
-    /// Returns the path of the file that `recordExplicitChoice` writes. Its name contains `@`, so that it can't collide with a host's name.
+    /// Returns the path of the file that records a recent start on an adopted or restored volume. The file's name contains `@`,
+    /// so that it can't collide with a host's name.
     private static func choiceFile(of volume: String, _ paths: MeshPaths) -> String {
         paths.runtime + "/inventories/" + volume.split(separator: "/").joined(separator: "@")
     }

@@ -37,7 +37,7 @@ package enum MarkerAttribute {
         if found == nil, let output = try runInUserNamespace([path]) {
             found = (Array(output.dropFirst()), output.first == 1)
         }
-        // Treat a directory that is still unreadable, because another user of the host owns it, as non-empty.
+        // If the directory is still unreadable, as when another user of the host owns it, treat it as non-empty.
         var sighting = VolumeGate.DirectoryState(
             marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
@@ -48,7 +48,7 @@ package enum MarkerAttribute {
         return sighting
     }
 
-    /// Returns nil if the path is not a directory or has no marker.
+    /// Returns the directory's marker, or nil if `path` isn't a readable directory or has no valid marker.
     static func marker(of path: String) -> VolumeMarker? {
         var value: [UInt8]? = read(path)?.marker
         if value == nil, errno == EACCES {

@@ -1,5 +1,5 @@
-// Advances the lineages (version histories) of the volumes that a home host sends. It writes the marker first, then the record,
-// and only then offers the data.
+// Advances the lineages (version histories) of the volumes that a home host sends. The directory's marker is written first, then
+// the record, and only then is the data offered.
 
 import HostClient
 import HostSupport

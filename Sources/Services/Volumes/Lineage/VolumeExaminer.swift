@@ -85,15 +85,15 @@ package struct VolumeExaminer {
             hosts = (otherHostStatuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
-        // Refuse to start if the volumes were handed over, because each service has its own order, and this order may be stale
-        // while the rest of the group has moved.
+        // Refuse to start if the volumes were handed over to another host. Each service has its own order, so this order may be
+        // stale while the rest of the group has moved.
         return isStandaloneHost
             || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.isHandedOver(volumes, after: epoch)
                 != true
     }
 
-    /// Returns the volume's lineage if it needs confirmation from other hosts. Returns nil if this directory was explicitly
-    /// chosen or is already in use.
+    /// Returns the volume's lineage (version history) if other hosts must confirm it. Returns nil if the volume has no lineage,
+    /// was explicitly chosen, or is already in use.
     private func unconfirmedLineage(of volume: String) -> Lineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
             !HostInventory.wasJustChosen(volume, paths), !isInUse(volume)
@@ -197,7 +197,7 @@ package struct VolumeExaminer {
         return holds
     }
 
-    /// Examines a volume and updates its record. Returns the reason why it is blocked, or nil if it may be used.
+    /// Examines a volume and updates its record. Returns the reason why the volume is blocked, or nil if it may be used.
     ///
     /// - Parameter prepares: whether the program is about to start, so that a bind mount's directory must be set up.
     private func examine(
@@ -228,7 +228,8 @@ package struct VolumeExaminer {
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
-                // Remove the directory's listing before the program starts, so that its writes are never mistaken for the user's edits.
+                // Remove the directory's listing before the program starts, so that the program's writes are never mistaken for
+                // the user's edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
                     try setUpDirectory(managed, &record, origin: origin, isThere: gate.sighting != nil)
@@ -238,7 +239,7 @@ package struct VolumeExaminer {
                 record = stored ?? LineageRecord()
                 record.hold = LineageRecord.StartBlocker(.unreadable)
             }
-            // Don't record a block while a program is using the directory. The check at its next start decides.
+            // Don't mark the volume as blocked while a program is using the directory. The check at the program's next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
                 HostInventory.recordExplicitChoice(of: volume, paths)

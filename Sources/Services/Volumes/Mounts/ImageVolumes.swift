@@ -11,8 +11,8 @@ import SystemIO
 import Workloads
 
 package enum ImageVolumes {
-    /// Moves an instance's anonymous volume to the named `volume`. A running program continues to write to it, and a link at the
-    /// old path supports a rollback to the previous version.
+    /// Moves an instance's anonymous volume to the named `volume`. A running program continues to write to the moved directory. A
+    /// link at the old path supports a rollback to the previous version.
     ///
     /// - Parameter isInUse: if true, the data isn't moved to another disk, because the running program would lose its files.
     package static func adopt(
@@ -40,8 +40,8 @@ package enum ImageVolumes {
         for changed in [volume.directory, former] { Durable.syncDirectoryEntry(changed) }
     }
 
-    /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new ones, as in Docker.
-    /// Volumes that the config file protects are retained like named volumes.
+    /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new volumes, as in
+    /// Docker. Retains volumes that the config file protects or that another workload uses.
     static func release(_ request: VolumeExamination, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
         let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values

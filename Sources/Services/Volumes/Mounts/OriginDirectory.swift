@@ -1,5 +1,5 @@
-// Manages the user's original directory of a bind mount. While it holds the data, the volume is a link to it. mesh never deletes
-// or overwrites it.
+// Manages the user's original directory of a bind mount. While that directory holds the data, the volume is a link to it. mesh
+// never deletes the directory, and renames it instead of overwriting it.
 
 import AgentLogic
 import Glibc
@@ -35,7 +35,7 @@ package enum OriginDirectory {
 
     /// Moves the data of the group's bind mounts that originated on this host back to their original paths.
     ///
-    /// - Returns: a message for each bind mount.
+    /// - Returns: a message for each bind mount that was moved or failed to move.
     package static func restoreOriginalPaths(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
         let own: String? = ImageHost.ownName(paths)
         var origins: [String: String] = [:]

@@ -1,8 +1,8 @@
-// Pins services to their current host if their orders, from earlier releases, would let them start anywhere although they write
-// to a bind mount or an image's volume.
+// Pins services with orders from earlier releases to their current host. Such orders let a service start anywhere, even if it
+// writes to a bind mount or an image's volume.
 //
-// A manager's agent re-signs such an order with the current host as its home. Earlier releases obey this too, and it restarts
-// nothing. The next `mesh apply` converts the mounts to data volumes.
+// A manager's agent re-signs the order with the current host as its home. Earlier releases obey the new order too, and nothing
+// restarts. The next `mesh apply` converts the mounts to data volumes.
 
 import AgentLogic
 import Applications
@@ -21,7 +21,8 @@ package enum PinnedOrders {
         _ spec: WorkloadSpec, on hosts: [ViewedHost], _ surroundings: MountRoles.HostContext,
         declared: (String) -> [String]?
     ) -> WorkloadSpec {
-        // Skip an order whose mount roles an earlier release has stripped. It still names their volumes, and the runner rejects it.
+        // Skip an order whose mount roles an earlier release has stripped. Such an order still names the mounts' volumes, and the
+        // runner rejects it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = spec.decodedConfiguration,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),

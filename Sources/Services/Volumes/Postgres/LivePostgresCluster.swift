@@ -19,7 +19,7 @@ final class LivePostgresCluster {
     private var segments: [String: SnapshotFile] = [:]
     private var identity: [UInt8] = []
 
-    // The clusters found by the current survey.
+    // The clusters found by the current scan.
     private var clusters: [SnapshotFile] = []
     private var others = 0
     /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
@@ -47,10 +47,11 @@ final class LivePostgresCluster {
             return segments[name]
         }
         let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
-        // Check that no checkpoint has completed meanwhile. It may have removed a segment, which would look like the end of the log.
+        // Check that no checkpoint has completed meanwhile. A checkpoint may have removed a segment, which would look like the
+        // end of the log.
         let isSure = LivePostgresCluster.control(of: clusters[0]) == control
-        // Send nothing if other files changed since the snapshot, because rows may refer to them. The 20 ms allow for file times
-        // lagging by a clock tick.
+        // Send nothing if other files changed since the snapshot, because database rows may refer to those files. The 20 ms allow
+        // for file times lagging by a clock tick.
         scanVolumes()
         guard changed + 20 < start.snapshotTime else { return LogBatch(outcome: .unusable) }
         guard let found else { return LogBatch(outcome: .gap) }

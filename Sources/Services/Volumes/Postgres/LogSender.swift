@@ -28,7 +28,8 @@ package struct LogSender {
         self.paths = paths
     }
 
-    /// The process of the PostgreSQL server that writes to a group's volumes.
+    /// Returns a PostgreSQL process that writes to the group's volumes. Returns nil if there is none, or if several parts of the
+    /// group run PostgreSQL.
     package static func serverProcess(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
         let first: pid_t? = VolumeWriters(of: group.volumes, in: paths).processes().first(
             where: isPostgresProcess)
@@ -84,7 +85,7 @@ package struct LogSender {
                 guard let (group, view) = try currentStateIfNeeded() else { return }
                 checksAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.checkMilliseconds
                 if needsSnapshot {
-                    // Ignore errors, because `renew` records its own failure.
+                    // Ignore errors, because `CopySender` records its own failure in the volumes' records.
                     _ = try? CopySender.renew(group, in: view, tries: 1, paths)
                     snapshotAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.snapshotMilliseconds
                 }

@@ -83,7 +83,7 @@ struct PostgresLog {
         PostgresLog.position(of: read(16, at: position)) == position
     }
 
-    /// The position of the last page.
+    /// The position of the last page, or nil if the page of the last checkpoint is missing.
     var lastPagePosition: Int? {
         var position = control.checkpoint - control.checkpoint % PostgresLog.pageBytes
         guard isWritten(position) else { return nil }

@@ -10,7 +10,7 @@ struct SnapshotPostgresCluster {
     let end: Int
     private let directory: String
     private var index: SnapshotIndex
-    /// The index entry of `pg_wal`. `controlFile` is that of `pg_control`.
+    /// The index entry of `pg_wal`. `controlFile` is the entry of `pg_control`.
     private let logDirectory: Int
     private let controlFile: Int
 

@@ -63,7 +63,7 @@ package struct StoredPostgresLog {
         try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
     }
 
-    /// Returns the stored state if its log continues the snapshot without a gap and doesn't end before it.
+    /// Returns the stored state if the stored log belongs to the snapshot's server run and includes the snapshot's last log page.
     private func state(continuing cluster: SnapshotPostgresCluster) -> State? {
         state.flatMap {
             $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)

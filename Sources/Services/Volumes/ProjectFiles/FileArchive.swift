@@ -12,8 +12,8 @@ package struct FileArchive: Equatable {
         package var path: String
         package var kind: Kind
         package var mode: UInt32
-        /// The owner's user id. This and `group` are 0 unless the file isn't world-readable and belongs to someone other than the
-        /// applying user.
+        /// The owner's user id. This and `group` are normally 0. They are set if the file isn't world-readable and belongs to
+        /// someone other than the applying user, or if the entry was read with `isExact`.
         package var user: UInt32 = 0
         package var group: UInt32 = 0
         /// The file's contents, or the target of a symbolic link.

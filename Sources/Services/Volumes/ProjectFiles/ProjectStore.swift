@@ -1,4 +1,4 @@
-// This host's archives of project files: see `MeshPaths.projectsDirectory`.
+// This host's archives of project files, stored in `MeshPaths.projectsDirectory`.
 
 import Glibc
 import HostClient
@@ -32,8 +32,8 @@ package struct ProjectStore {
         bytes(of: digest).flatMap { try? FileArchive(canonical: $0) }
     }
 
-    /// Stores an archive, and also unpacks it if it is a mounted directory's. Both get their final names only once complete and
-    /// synced to disk.
+    /// Stores an archive, and also unpacks the archive of a mounted directory. The archive and the unpacked tree get their final
+    /// names only once they are complete and synced to disk.
     package func store(_ bytes: [UInt8], as digest: String) throws(CommandError) {
         let location: String = paths.projectArchive(digest)
         guard FileArchive.digest(of: bytes) == digest, let archive = try? FileArchive(canonical: bytes) else {
