@@ -73,7 +73,7 @@ struct AppliedFiles {
                 continue
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
-            // Ignore the compose file if there is a Procfile, which describes the same application for hosts without containers.
+            // Ignore the compose file if there is a Procfile. Both describe the same application, and the Procfile needs no containers.
             let project =
                 FileStatus(real + "/Procfile") == nil ? ComposeDirectory.composeFile(in: typed) : nil
             if let project { composed.append(project) }
@@ -158,8 +158,8 @@ struct AppliedFiles {
         name == "Procfile" || [".yaml", ".yml", ".service"].contains { name.hasSuffix($0) }
     }
 
-    /// Returns the systemd template for a unit that has no file of its own. For example, `postgresql@15-main.service` is read
-    /// from `postgresql@.service`.
+    /// If `path` names an instance of a systemd template and has no file of its own, returns the resolved paths of the template
+    /// and the unit. For example, `postgresql@15-main.service` is read from `postgresql@.service`.
     private static func template(of path: String) -> (template: String, unit: String)? {
         guard path.hasSuffix(".service"), FileStatus(path) == nil, let at = path.lastIndex(of: "@") else {
             return nil
@@ -224,8 +224,8 @@ struct AppliedFiles {
         alerts = AppliedAlerts(source: source, receivers: try AlertsFile.compile(bytes, file: source))
     }
 
-    /// Returns whether the file is a mesh workload config: its first key is `mesh`, and it isn't another kind of config, such as
-    /// a node's.
+    /// Returns whether the file is a mesh workload config. Such a file starts with the key `mesh`, and is not another kind of
+    /// config, such as a node's.
     private static func isWorkloadConfig(_ bytes: [UInt8]) -> Bool {
         guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
         let first = String(decoding: text, as: UTF8.self).lines.first {
@@ -306,7 +306,7 @@ struct AppliedFiles {
         }
     }
 
-    /// Adds the digests of their images to the specs.
+    /// Adds the image digests to the workloads' specs.
     ///
     /// - Parameter pulled: the workloads whose missing images are pulled.
     mutating func resolveImages(in paths: MeshPaths, pulling pulled: Set<WorkloadName>, isFresh: Bool = false)
@@ -337,7 +337,8 @@ struct AppliedFiles {
         Dictionary(workloads.map { ($0.spec.workload, $0.spec.placement.data) }) { first, _ in first }
     }
 
-    /// Records in each spec the settings that have no effect. Those of a compose file as a whole are recorded in all its services.
+    /// Records in each spec the settings that have no effect. An ignored top-level setting of a compose file is recorded in all
+    /// of that file's services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
         let found = IgnoredSettings.coverageGaps(in: workloads, isInDomain: isInDomain, paths)
         let data = DataWarnings(workloads, paths)

@@ -78,7 +78,8 @@ struct Check: Command {
         guard !all, isatty(STDOUT_FILENO) == 1 else {
             return CommandOutput(text: Check.text(findings), exitCode: exitCode)
         }
-        // Show the impact of losing a host only for services with volumes, because other services simply restart elsewhere.
+        // Of the `ok` rows about losing a host, show only those for services with volumes, because other services simply restart
+        // elsewhere.
         let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
         let shown: [Finding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs

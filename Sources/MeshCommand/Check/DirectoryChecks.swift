@@ -18,7 +18,7 @@ enum DirectoryChecks {
         ]
     }
 
-    /// Checks that a directory is owned by this user, writable by this user and not by others, or that it can be created.
+    /// Checks that a directory is owned by this user (unless this is root) and writable by no other user, or that it can be created.
     static func checkDirectory(_ subject: String, _ path: String) -> Finding {
         let owner = geteuid()
         guard let status = FileStatus(path) else {
@@ -115,8 +115,8 @@ enum DirectoryChecks {
         }
     }
 
-    /// Checks the expiry of the trust domain's certificates. A local domain's issuer renews itself at half its lifetime; in other
-    /// domains the renewal has to be requested.
+    /// Checks the expiry of the trust domain's certificates. The issuer renews itself at half its lifetime if this host has the
+    /// root key. Otherwise the renewal has to be requested.
     private static func checkTrustDomain(_ paths: MeshPaths) -> Finding {
         do throws(CommandError) {
             guard let files = try TrustFiles(paths) else {

@@ -5,8 +5,8 @@ import Orders
 import SidecarProtocol
 import Workloads
 
-/// Checks that the rules for `outside/clients` are enforced behind a forwarding `publish`. That requires both sidecars to be
-/// recent enough to know a flow's origin.
+/// Checks that the request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
+/// another. Both sidecars must be recent enough to know a flow's origin.
 enum ForwarderChecks {
     static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
         let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }

@@ -45,7 +45,8 @@ enum HostChecks {
         return .ok("seccomp", "system calls can be filtered")
     }
 
-    /// Checks the limit on locked memory. A sidecar locks two pages, plus one per 63 sessions; the node and the issuer lock two each.
+    /// Checks the limit on locked memory, which keeps keys from being swapped out. A sidecar locks two pages, plus one per 63
+    /// sessions; the node and the issuer lock two each.
     private static func checkLockedMemory() -> Finding {
         var limit = rlimit()
         // 8 is RLIMIT_MEMLOCK, which isn't imported into Swift.
@@ -116,7 +117,7 @@ enum HostChecks {
         return .ok("descriptors", "the limit is \(most) per process")
     }
 
-    /// Checks that mesh's other executables are in the same directory as this one.
+    /// Checks that `mesh-launch`, `mesh-sidecar` and `mesh-node` are in the same directory as this executable.
     private static func checkExecutables() -> Finding {
         let path = realpath("/proc/self/exe", nil)
         defer { free(path) }

@@ -85,8 +85,8 @@ enum InstanceChecks {
         }
     }
 
-    /// Warns that with the `slirp` datapath, the programs that this instance calls can't connect back to the source address that
-    /// they see.
+    /// Warns about an instance that has its own address but uses the `slirp` datapath. Its callees can't connect back to the
+    /// source address that they see.
     private static func checkSourceAddress(_ instance: Instance) -> [Finding] {
         guard instance.report["datapath"].text == "slirp",
             FileStatus(instance.directory + "/" + InstanceAddressInfo.fileName) != nil

@@ -40,7 +40,7 @@ enum PolicyChecks {
     }
 
     /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
-    /// other, or someone has a key who shouldn't.
+    /// other, or an unauthorized person has a signing key.
     private static func divergentPoliciesFinding(_ held: [SignedPolicy]) -> Finding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
@@ -69,7 +69,8 @@ enum PolicyChecks {
         }
     }
 
-    /// Returns a problem with the policy that an instance's sidecar enforces, or nil if there is none.
+    /// Returns a problem with the policy that an instance's sidecar enforces. Returns nil if there is none, or if the sidecar
+    /// didn't respond.
     private static func checkSidecarPolicy(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]

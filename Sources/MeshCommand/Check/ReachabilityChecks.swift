@@ -8,13 +8,13 @@ import SidecarProtocol
 import Workloads
 
 enum ReachabilityChecks {
-    /// Returns the reachability findings, or none if the node isn't running or isn't configured to contact other hosts.
+    /// Returns the reachability findings, or none if the node has no config file or doesn't respond.
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let status = nodeStatus(paths) else { return [] }
         return [finding(status)] + (status.internet.map { [$0.finding] } ?? [])
     }
 
-    /// The node's status, if it runs and contacts other hosts.
+    /// Returns the node's status, or nil if the node has no config file or doesn't respond within 2 seconds.
     static func nodeStatus(_ paths: MeshPaths) -> NodeStatus? {
         guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQuery(paths) else {
             return nil

@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   Facts that are expensive to gather are requested through a `PlanQuestion`. The planner records each unanswered query,
-//   and continues with a neutral value. If any query is unanswered at the end, the result is discarded, and the caller
-//   plans again with the answers.
+//   and continues with a neutral value. If any query is unanswered at the end, the plan is discarded and the queries are
+//   returned. The command then answers them and plans again.
 //
 //   No plan is stored. Operations are ordered as additions, deployment orders, waits and deletions, and stopping after any
 //   of them leaves a safe state. Running the same command again therefore completes an interrupted one.

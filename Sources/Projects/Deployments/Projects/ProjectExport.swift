@@ -64,8 +64,8 @@ package struct ProjectExport {
         }
     }
 
-    /// Adds the files of one archive. A namespace may hold workloads from several applies, so an archive with an earlier version
-    /// of files that were already added is skipped.
+    /// Adds the files of one archive. A namespace may hold workloads from several applies, so the archive is skipped, with a
+    /// note, if one of its files differs from a file that was already added.
     private mutating func add(_ digest: String, of specs: [WorkloadSpec]) throws(CommandError) {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {

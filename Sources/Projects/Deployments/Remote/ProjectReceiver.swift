@@ -121,7 +121,7 @@ package final class ProjectReceiver {
         }
         newBinds = project.binds.filter { isNewBind($0, among: specs, paths) }
         spared = project.unsent + unsentMounts(of: specs)
-        // Link paths that weren't sent into the staging directory, so that the command finds the files that this host already has.
+        // Create symbolic links in the staging directory to this host's copies of the unsent paths, so that the command finds them.
         for path in project.unsent
         where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
             try Directory.make(
@@ -148,7 +148,8 @@ package final class ProjectReceiver {
         try changeDirectory(top)
     }
 
-    /// Installs the files that the sender has edited since the last apply, if the project was deployed from this directory.
+    /// Installs the files that the sender has edited since the last apply. Prints a note instead if no deployed workload was
+    /// applied from `top`.
     package func installEdits(_ paths: MeshPaths) throws {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
             return Notices.send(
@@ -202,8 +203,8 @@ package final class ProjectReceiver {
             && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
     }
 
-    /// Returns the read-only bind mounts of deployed workloads that weren't sent: those of another profile or file, and those
-    /// that release 0.3.0 omits.
+    /// Returns the deployed workloads' read-only bind mounts that the sender didn't send. Such a mount belongs to another profile
+    /// or compose file, or was omitted by a sender of release 0.3.0.
     private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in

@@ -36,8 +36,8 @@ package struct ProjectSender {
             compose?.plan.project.directory
             ?? AppliedSources.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
-        // Use the name written in the files, because it is part of the bind mount paths on the remote host, which must not change
-        // if the project gets another name.
+        // Use the project name that is written in the compose files. The name is part of the bind mount paths on the remote host,
+        // and those paths must stay the same if the project is renamed.
         let written: String? = compose.map { ProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProject(
@@ -76,8 +76,8 @@ package struct ProjectSender {
             || project.remotePath(of: path) != nil && compose?.refersAbsolutely(path) == false
     }
 
-    /// Rewrites a resolved path to start with the project's directory as given. That directory may be a symbolic link, while
-    /// non-compose files are identified by their real paths.
+    /// Rewrites a resolved path to start with `project.origin`. This is needed because `project.origin` may be a symbolic link,
+    /// while non-compose files are identified by their real paths.
     private func unresolvedPath(_ path: String) -> String {
         let real: String = FilePath.resolved(project.origin)
         return real != project.origin && path.isWithin(path: real)
@@ -103,7 +103,7 @@ package struct ProjectSender {
 
     /// Adds the sources of the workloads' bind mounts to the files to send.
     ///
-    /// - Returns: the bind mounts of single files, and those that refer to the remote host's own paths.
+    /// - Returns: the source paths that are single files, or that refer to the remote host's own files.
     private mutating func findMounts(of workloads: [AppliedWorkload]) -> Set<String> {
         var isReadOnly: [String: Bool] = [:]
         for workload in workloads {
@@ -172,13 +172,13 @@ package struct ProjectSender {
     /// Omits the initial content of writable bind mounts, which only an apply uses.
     package mutating func omitInitialBindContent() { sources.removeAll { $0.part == .seed } }
 
-    /// The world-writable bind mounts. Release 0.3.0 drops that permission.
+    /// The world-writable bind mounts whose initial content is sent. Release 0.3.0 drops that permission.
     package var worldWritableBinds: [String] {
         sources.filter { $0.part == .seed && (FileStatus($0.path)?.permissions ?? 0) & 0o002 != 0 }.map(
             \.path)
     }
 
-    /// Returns the files that a workload reads, in the `DIGEST PATH` format of the receiver's `sent` file.
+    /// Returns a `DIGEST PATH` entry, as in the receiver's `sent` file, for each sent file that a workload reads or mounts read-only.
     package func sentListEntries(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
         var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
@@ -203,8 +203,7 @@ package struct ProjectSender {
     /// - Parameter send: called with each frame.
     package func write(by send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
         try send(project.encoded())
-        // Track the sent paths, so that a file that mesh reads inside a writable bind mount isn't sent again as the mount's
-        // initial content.
+        // Track the sent paths to avoid duplicates. A file that mesh reads may also be part of a writable bind mount's initial content.
         var sent: Set<String> = []
         for part in [SentProject.FrameKind.kept, .seed, .context] {
             if part == .context { sent = [] }

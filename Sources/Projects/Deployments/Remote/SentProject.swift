@@ -1,4 +1,4 @@
-// The metadata of a project that is sent to the host named by `MESH_HOST`. The files follow separately, in `FrameKind`s.
+// The metadata of a project that is sent to the host named by `MESH_HOST`. The files follow in frames (see `FrameKind`).
 //
 // Theory of operation
 //
@@ -48,10 +48,10 @@ package struct SentProject: Sendable {
     var secrets: [SecretCommand: [UInt8]] = [:]
     /// The writable bind mounts, relative to the project's root on the remote host.
     var binds: [String] = []
-    /// The read-only bind mounts that the sender lacks or omits, relative to the project's remote root. The receiver preserves
-    /// its existing files for them.
+    /// The read-only bind mounts and secrets that the sender lacks or omits, relative to the project's remote root. The receiver
+    /// keeps its existing files at these paths.
     var unsent: [String] = []
-    /// The sender's uid, or nil if a service runs as that uid. A non-root receiver becomes the owner of this user's files.
+    /// The sender's uid, or nil if a service runs as that uid. A non-root receiver becomes the owner of the files with this uid.
     var ownUser: UInt32?
     /// The project's identity. Nil if the sender runs an earlier release, or if the files aren't a compose project.
     var identity: ProjectIdentity?

@@ -12,7 +12,7 @@ import Workloads
 package enum OrderEncryptionChecks {
     private static let fix = "install this release on that host, and run mesh upgrade --local"
 
-    /// Returns the findings for `mesh check`, or none on a standalone host.
+    /// Returns the findings for `mesh check`. Returns none on a standalone host, or if the domain's hosts can't be listed.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let domain = DomainHosts.connectIfRunning(paths), let all = try? domain.allHosts(),
             all.count > 1

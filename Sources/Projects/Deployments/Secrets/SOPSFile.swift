@@ -42,7 +42,8 @@ package struct SOPSFile {
             ["sops", "--decrypt"] + types + [path], in: ".", for: path)
     }
 
-    /// Returns the command that decrypts a secret's file, or nil if the file isn't SOPS-encrypted. A pipe is never read for this check.
+    /// Returns the command that decrypts a secret's file, or nil if the file is unreadable, too large or not SOPS-encrypted. A
+    /// pipe is never read for this check.
     static func decryptionCommand(of path: String) -> SecretCommand? {
         guard (FileStatus(path)?.size ?? 0) > 0 else { return nil }
         return (try? FileContent.read(path, atMost: 2 * SecretSources.bytesMaximum))

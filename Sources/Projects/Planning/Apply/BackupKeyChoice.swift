@@ -19,7 +19,8 @@ struct BackupKeyChoice {
         others = hasBackups ? (applied + draft.facts.specs).filter { $0.placement.data.backup != nil } : []
     }
 
-    /// Sets a spec's backup key id: the previous key, the destination's key, or a new key, which is shown to the user.
+    /// Sets the key id of a spec whose backups have no password. If possible, the key of the destination's other backups or the
+    /// spec's previous key is reused. Otherwise a new key is generated and shown to the user.
     mutating func assignKey(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
         guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
         else {

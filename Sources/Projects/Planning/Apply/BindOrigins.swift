@@ -37,8 +37,8 @@ struct BindOrigins {
         }
     }
 
-    /// Throws if a new, wider bind mount would lack the data of a narrower one. The wider mount starts from the user's directory,
-    /// so that data must be stored there.
+    /// Throws if a new bind mount of a parent directory would start without the data of an existing bind mount inside it. The new
+    /// mount starts from the user's directory, so the existing data must be stored there.
     func validate(absorbed: [String: String]) throws(PlanRefusal) {
         for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
             guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
@@ -60,8 +60,8 @@ struct BindOrigins {
         }
         guard draft.openQuestions.isEmpty else { return }
         var found: [String: Mount.Origin?] = [:]
-        // Process non-empty directories before empty ones, so that they decide their group's home host. Process writable mounts
-        // before read-only ones, because a reader may have run on another host than the writer, with a stale directory.
+        // Process writable mounts before read-only ones, because a reader may have run on another host than the writer, with a
+        // stale directory. Within each kind, process non-empty directories first, so that they decide their group's home host.
         for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
@@ -140,8 +140,9 @@ struct BindOrigins {
         var host: String? = runningHost(of: mount, in: spec)
         if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
-            // Mark the origin of an empty directory as optional, so that a home host without it is accepted, unless the file
-            // selects that host for the directory.
+            // Mark the origin of an empty directory as optional, so that the home host needn't have the directory. A path outside
+            // the project stays required if the placement conditions exclude this host, or if only another host may have the
+            // path.
             let isNamed: Bool =
                 view.status(of: here).map { !spec.placement.conditions.allSatisfy($0.meets) } ?? true
             let isKnown: Bool =
@@ -174,7 +175,8 @@ struct BindOrigins {
         }
     }
 
-    /// Returns the host on which the deployed workload wrote to this mount before the mount had its current role.
+    /// Returns the host on which the deployed workload used this mount's data before the mount had its current role, or nil if no
+    /// such host is known.
     private func runningHost(of mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {
@@ -206,8 +208,8 @@ struct BindOrigins {
             .host
     }
 
-    /// Chooses the origin host of a new bind mount. This is the applying host, unless the file selects other hosts, only another
-    /// host has the path, or the directory is empty and must follow other data.
+    /// Chooses the origin host of a new bind mount. This is normally the applying host, or another host if only that one has the
+    /// path. Returns nil to leave the origin undecided, for example if the placement conditions exclude the applying host.
     private mutating func chooseOriginHost(
         of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomes
     ) -> String? {

@@ -39,8 +39,8 @@ struct EditDelivery {
         }
     }
 
-    /// Returns the user's directory for a bind mount on this host. A path outside the project belongs to the mount only on the
-    /// mount's origin host.
+    /// Returns the user's directory for a bind mount on this host, or nil if there is none. A path outside the project belongs to
+    /// the mount only on the mount's origin host.
     private func directory(of mount: Mount, checkout: String?) -> String? {
         guard let origin = mount.origin, mount.path != nil else { return nil }
         if scope == .host || origin.host == draft.facts.domain?.localHostName && !origin.isOptional {

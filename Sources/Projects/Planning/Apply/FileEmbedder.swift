@@ -49,8 +49,8 @@ struct FileEmbedder {
         return found
     }
 
-    /// Embeds the files for a standalone host, which needs only the files that mesh generates. Files with a non-root owner are
-    /// embedded only for root, because only root can recreate them.
+    /// Embeds the files for a standalone host, which needs only the files that mesh generates. A file with a non-root owner is
+    /// embedded only if mesh runs as root, because no other user can recreate it.
     private func embeddingForHost(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         var room: Int = Limits.carriedBytesMaximum / 16

@@ -58,8 +58,8 @@ struct InstanceAddressChoice {
             salt: book?.salt(for: workload.spec, after: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
-        // Only servers get calls to their own name, because a workload that isn't a server would mistake such a call for that of
-        // `mesh run`.
+        // Allow only a server to call its own name. In other workloads, such a call would mean what it does for `mesh run`: that
+        // the name resolves to the other instances (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
         let calls: [WorkloadConfiguration.Call] = workload.configuration.calls
         let own: [WorkloadConfiguration.Call] = (workload.compose?.ownCalls ?? []).filter {

@@ -12,7 +12,7 @@ import Primitives
 import Workloads
 
 package struct NetworkLinks {
-    /// The workloads that `link` connects a configuration to: those that are in at least one network.
+    /// The workloads to which a configuration can be linked: those that are in at least one network.
     private let members: [WorkloadSpec]
 
     package init(_ specs: [WorkloadSpec]) {

@@ -1,8 +1,8 @@
 // Decides how the published ports of an applied workload are opened.
 //
-// Only one program can bind a host's port. So the workload's config publishes nothing: its deployment order lists the ports, and
-// each host's gateway opens them. Hosts on earlier releases have no gateway. For them, a domain has a second order for a port
-// relay (`mesh/NAMESPACE-NAME`), which hosts with a gateway ignore.
+// Only one program can bind a host's port. So the workload's config normally publishes nothing: its deployment order lists the
+// ports, and each host's gateway opens them. Hosts on earlier releases have no gateway. For them, a domain has a second order for
+// a port relay (`mesh/NAMESPACE-NAME`), which hosts with a gateway ignore.
 
 import Applications
 import Identity
@@ -82,8 +82,8 @@ struct PortPublishing {
         {
             return .direct
         }
-        // Open the ports directly if the policy doesn't allow clients by name alone. A rule may depend on the instance's version
-        // or executable, which the gateway doesn't know.
+        // Open the ports directly if the policy doesn't allow outside clients based on the workload's name alone. A rule may
+        // depend on the instance's version or executable, and the gateway knows neither.
         return policyAllows(.outsideClients, name, lines) ? .gateway : .direct
     }
 

@@ -5,7 +5,7 @@ import Orders
 import Workloads
 
 struct ProjectDirectories {
-    /// The archives that no current deployment order refers to, by digest, each with the workloads that use it.
+    /// The archives that are new to a workload, by digest, each with the workloads whose current deployment orders don't refer to it.
     private(set) var new: [String: [WorkloadName]] = [:]
     private var stored: Set<String> = []
     private let draft: PlanDraft
@@ -30,7 +30,7 @@ struct ProjectDirectories {
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchive? = draft.archive(of: path)
-        // Keep the previously applied files if this checkout lacks them, because that doesn't mean that they were deleted.
+        // Keep the previously applied files if this checkout lacks them, because a second checkout may simply be incomplete.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
             if former != nil {
                 draft.plan.notes.append(

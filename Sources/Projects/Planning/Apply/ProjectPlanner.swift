@@ -71,8 +71,8 @@ struct ProjectPlanner {
         let displaced: [WorkloadName] = orphans.filter { hasAddressConflict($0, of: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removalOperations(of: displaced) {
-            // Defer deleting the orphan's secrets and archives, because its replacement may need them but has no deployment order
-            // that refers to them yet.
+            // Defer deleting the orphan's secrets and archives. The replacing service may need them, and has no deployment order
+            // yet that would protect them.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
         stopFormerWriters(of: rollout.newVolumes)
@@ -94,7 +94,7 @@ struct ProjectPlanner {
         facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
     }
 
-    /// Adds the preparatory operations that require a new plan, because they change the project or the domain.
+    /// Adds the preparatory operations. Each changes the project or the domain, and is therefore followed by `planAgain`.
     private func prepare(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
         func step(_ operations: PlannedOperation...) { draft.plan.operations += operations + [.planAgain] }
         if project.isStaged { step(.project(.installFiles)) }
@@ -183,8 +183,8 @@ struct ProjectPlanner {
         return parts
     }
 
-    /// Stops services that were removed from the file if a new service uses their volumes, so that a renamed service doesn't
-    /// write to its data at the same time as its replacement.
+    /// Stops services that were removed from the file if a new service uses their volumes. Otherwise the old and new instances of
+    /// a renamed service would write to the same data.
     private func stopFormerWriters(of taken: Set<String>) {
         for scope in OrderScope.allCases where !taken.isEmpty {
             var orders: [PlannedOrder] = []
@@ -271,7 +271,7 @@ struct ProjectPlanner {
 
 extension PlanDraft {
     /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory that a deployment
-    /// order refers to isn't created, because it may hold data on another host.
+    /// order already refers to isn't created, because its data may be on another host.
     func addFiles(of names: [WorkloadName], in project: Project) {
         add(.project(.writeFiles(names)))
         let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {

@@ -44,7 +44,8 @@ struct Rollout {
     private let options: ApplyOptions
     private var steps: [Step] = []
     private var groupKeys: [WorkloadName: String] = [:]
-    /// The timestamp for new claims. To tolerate clock skew, it is later than every claim that this host knows of.
+    /// The timestamp for new claims on ports and site names. To tolerate clock skew, it is later than every claim that this host
+    /// knows of.
     private let claimTime: UInt64
     private var facts: DomainFacts { draft.facts }
 
@@ -73,8 +74,8 @@ struct Rollout {
 
     // MARK: Steps
 
-    /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so those are chosen in
-    /// a trial run before the first step.
+    /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so this function first
+    /// chooses those hosts on copies of the specs.
     mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
         var (specs, trial): ([WorkloadSpec], VolumeHomes) = (applied, homes)
         for index in specs.indices
@@ -103,7 +104,8 @@ struct Rollout {
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
         try draft.requireEnforceableRules(of: spec, after: specs(in: scope), in: scope)
-        // Add a new salt to force a new version if the `init` setting or the addresses changed, because the version doesn't cover them.
+        // Force a new version with a new salt if the `init` setting or the addresses changed, because neither affects the version
+        // by itself.
         let needsSalt: Bool =
             old.map { $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasOtherAddresses(than: $0) }
             ?? false
@@ -249,8 +251,8 @@ struct Rollout {
         guard let old = current?.spec else { return true }
         let spec: WorkloadSpec = step.spec
         guard step.scope == .domain else {
-            // Also repeat an unchanged deployment order if the workload isn't fully up or has fallen back, because that ends the
-            // restart backoff and clears the fallback report.
+            // Also reissue an unchanged deployment order if the workload isn't fully up or was rolled back automatically. A new
+            // order ends the restart backoff and clears the rollback report.
             let placer: HostPlacer = facts.own.placer
             return old != spec || placer.progress(of: step.name, in: .host).state != .done
                 || placer.setbacks.contains { $0.setback.workload == step.name }
@@ -270,9 +272,9 @@ struct Rollout {
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
 
-    /// Returns the order to restore if the new version fails, or nil unless the previous spec is currently serving. A job has no
-    /// fallback, because its previous version would run again and count as completed.
-    /// A spec with frozen files has no fallback either, because an earlier release would overwrite the data with those files.
+    /// Returns the order to restore if the new version fails, or nil if the previous spec isn't serving or can't be restored. A
+    /// scheduled job has no fallback, because its previous version would run again and count as completed. Neither has a spec
+    /// with `frozenVolumes`, because an earlier release would overwrite the data with the embedded files.
     private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,

@@ -1,5 +1,5 @@
-// Another checkout of a project has different paths. If a path only identifies data or files that the domain already has, the
-// path in the current deployment order is kept, so that applying identical files changes nothing.
+// Keeps the paths of the current deployment order when a project is applied from another checkout, so that applying identical
+// files changes nothing. A path is kept only if it merely identifies data or files that the domain already has.
 
 import Applications
 import Workloads

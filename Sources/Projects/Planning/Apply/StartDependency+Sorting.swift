@@ -2,8 +2,8 @@ import Identity
 import Workloads
 
 extension StartDependency {
-    /// Sorts each item after its dependencies, and otherwise preserves the order. A host therefore never learns of a workload's
-    /// change before the changes to its dependencies.
+    /// Sorts each item after its dependencies, and otherwise preserves the order. Deployment orders are written in this sequence,
+    /// so that a host learns of a dependency's change first.
     package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
         var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
         var sorted: [Item] = []
@@ -22,7 +22,7 @@ extension StartDependency {
         return sorted
     }
 
-    /// Groups workloads into levels in shutdown order: no workload is a dependency of one in the same or a later level.
+    /// Groups workloads into levels in shutdown order: each workload is in an earlier level than its dependencies.
     package static func shutdownLevels(of names: [WorkloadName], among specs: [WorkloadSpec])
         -> [[WorkloadName]]
     {

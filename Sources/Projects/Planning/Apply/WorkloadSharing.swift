@@ -1,8 +1,8 @@
 // Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
 // other hosts later.
 //
-// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its launch version, by which the
-// runner recognizes the running instances as belonging to the new order. This host becomes the home of workloads with volumes.
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its launch version. The runner uses
+// that version to match the running instances to the new order. This host becomes the home of workloads with volumes.
 
 import AgentLogic
 import Applications

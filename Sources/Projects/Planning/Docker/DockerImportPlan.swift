@@ -63,7 +63,7 @@ package struct DockerImportPlan {
         }
     }
 
-    /// Returns whether a docker mount that has no corresponding mount role in mesh can be ignored without losing data.
+    /// Returns whether a docker mount that matches none of the service's `mounts` can be ignored without losing data.
     private func isSafeToSkip(_ theirs: ComposeContainer.Mount, by service: DockerImportProject.Service?)
         -> Bool
     {

@@ -39,8 +39,8 @@ package struct KnownProject: Hashable {
         let inferred: String? = specs.lazy.compactMap(KnownProject.writtenName).first
         var earlier = ProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
-        // Prefer the record of an alias over the deployment orders, because a repeated apply updates the record even if it
-        // changes no order.
+        // If the recorded identity is an alias, prefer it to the one in the deployment orders. A repeated apply updates the
+        // record even if it changes no order.
         let known: ProjectIdentity? =
             newest == nil || newest?.writtenName == recorded?.writtenName && recorded?.isAlias == true
             ? recorded : newest

@@ -178,7 +178,7 @@ package struct ProjectChoice {
             exitCode: 2)
     }
 
-    /// Throws if the symbolic link may have been retargeted from an existing project, such as from `crm-1.0` to `crm-1.1`. That
+    /// Throws if the symbolic link may previously have pointed to an existing project, such as `crm-1.0` before `crm-1.1`. That
     /// project may also be unrelated, so the user has to decide.
     private func rejectRetargetedLink(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }

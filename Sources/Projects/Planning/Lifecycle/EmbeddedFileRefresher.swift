@@ -10,7 +10,7 @@ import Workloads
 struct EmbeddedFileRefresher {
     private let draft: PlanDraft
     private let scope: OrderScope
-    /// The directory of the compose file that the command has read.
+    /// The project directory from which edited files are read, or nil if the command has read no compose file.
     private let checkout: String?
     private var here: String { scope == .host ? "" : draft.facts.domain?.localHostName ?? "" }
 

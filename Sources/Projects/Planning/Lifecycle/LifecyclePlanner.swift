@@ -120,8 +120,8 @@ struct LifecyclePlanner {
         facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
     }
 
-    /// Handles arguments that name a single instance, and returns the workloads to change as a whole. Only a restart can target
-    /// one instance; stop and remove throw, so that naming an instance never stops its whole workload.
+    /// Plans the restart of each argument that names a single instance. For a rollback, returns those instances' workloads
+    /// instead. Throws for stop and remove, so that naming an instance never stops its whole workload.
     private func wholeWorkloads(for change: LifecycleChange, _ selection: WorkloadSelection)
         throws(PlanRefusal) -> [[WorkloadName]]
     {
@@ -157,8 +157,8 @@ struct LifecyclePlanner {
         var seen: Set<WorkloadName> = []
         for group in groups {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
-            // If this host has a local duplicate of a domain workload, stop and remove act on the duplicate first, and start
-            // never does.
+            // If this host has a local duplicate of a domain workload, stop and remove act only on the duplicate. All other
+            // changes act only on the domain's workload.
             let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isOfDomain($0)) })
             let others: [WorkloadName] = names.filter { !here.contains($0) && isOfDomain($0) }
             // If a file or pattern also matches local workloads, change the domain's only if this host may operate all of them.
@@ -211,7 +211,8 @@ struct LifecyclePlanner {
         return StartDependency.shutdownLevels(of: names, among: specs)
     }
 
-    /// Returns the spec with all dependencies restored from its config, because a start without dependencies omits them from the spec.
+    /// With docker compose's rules, returns the spec with all dependencies restored from its config. A start without dependencies
+    /// omits them from the spec.
     private func withAllDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
@@ -248,7 +249,8 @@ struct LifecyclePlanner {
         }
     }
 
-    /// Removes workloads. Dependents are at first only stopped, so that their names still exist if the command has to be repeated.
+    /// Removes workloads. Dependents are first stopped, and all workloads are then removed together, so that an interrupted
+    /// command can be repeated with the same names.
     private func remove(_ names: [WorkloadName], in scope: OrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
         for level in shutdownLevels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
@@ -256,7 +258,7 @@ struct LifecyclePlanner {
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
             addStopOrders(readable, in: scope, because: "stop before its dependencies")
         }
-        // Issue a removal even without a known deployment order, because this host has no order for an orphan on other hosts.
+        // Issue a removal even if this host knows no deployment order, because an orphaned workload may still run on other hosts.
         let orders: [PlannedOrder] = names.flatMap { name in
             (draft.plannedSubject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
         }.map { PlannedOrder($0, .remove($0), because: "remove") }
@@ -313,8 +315,8 @@ struct LifecyclePlanner {
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
 
-    /// Returns the directory from which a service's edited files are read. As with docker, another checkout with the same project
-    /// name can't replace the directory that was applied.
+    /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. As
+    /// with docker, the applied directory takes precedence over another checkout, as long as the applied file exists.
     private func checkout(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
@@ -349,8 +351,8 @@ extension PlanDraft {
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
         guard awaited.isFirstStart else { return }
-        // Treat a project directory that has to be created as new: it isn't a mount point, so its absence can't mean a missing
-        // disk. If the workload was created without being started, the earlier command has already created that directory.
+        // Treat a missing directory inside the project as new. Such a directory isn't a mount point, so its absence can't mean a
+        // missing disk. If the workload was created without being started, the directory already exists but is empty.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
                 && (willCreateDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)

@@ -141,11 +141,11 @@ package struct AwaitedState {
     package let reason: Reason
     /// The version to wait for, or nil for the version that is current when the wait starts.
     package internal(set) var version: UInt64?
-    /// Whether this is an update, so that one instance has to show that the new version works.
+    /// Whether this is an update, in which case the wait requires an instance of the new version to work.
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
     package internal(set) var exitRule: ExitRule = .failsUnlessClean
-    /// Whether the deployment order has a fallback, which is dropped by a further order once the new version works.
+    /// Whether the deployment order has a fallback version. Once the new version works, another order is issued to drop the fallback.
     package internal(set) var endsFallback: Bool = false
     /// Whether to accept a replaced data directory if no host has a copy to compare it with.
     package internal(set) var acceptsOnlyInstance: Bool = false
@@ -156,7 +156,8 @@ package struct AwaitedState {
     /// Whether a bind mount receives edits or differs from the user's directory, so that reporting "nothing changed" would be
     /// misleading.
     package internal(set) var hasOtherFiles: Bool = false
-    /// The workloads that may be given another home host if theirs rejects them. Empty if this workload may not.
+    /// The workloads that may be given another home host if their current one rejects them. Empty if this workload's home host is
+    /// fixed.
     package internal(set) var movable: Set<WorkloadName> = []
 
     init(_ name: WorkloadName, _ scope: OrderScope, _ reason: Reason) {
@@ -167,7 +168,7 @@ package struct AwaitedState {
 
     /// Configures the wait from the command's options.
     ///
-    /// - Parameter others: the specs that the same command starts.
+    /// - Parameter others: the specs that may depend on this workload's completion, in which case a clean exit isn't a failure.
     mutating func applyOptions(
         _ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]
     ) {

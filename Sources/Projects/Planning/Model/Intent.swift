@@ -17,7 +17,7 @@ package indirect enum Intent {
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
     /// Retries a workload that failed to start, if the cause is that its user has replaced its directories.
     case reset(AwaitedState)
-    /// Starts the services that were stopped or have crashed. A job runs again only if it is in `named`.
+    /// Starts the services that were stopped or have crashed. A job that has exited runs again only if it is in `named`.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
     case change(LifecycleChange, WorkloadSelection, LifecycleOptions = LifecycleOptions())
     /// Removes the listed services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
@@ -66,7 +66,7 @@ package struct WorkloadSelection {
 /// The workloads of one command's files, with their images and the roles of their mounts.
 package struct Project {
     package var workloads: [AppliedWorkload]
-    /// The volumes of existing bind mounts that a wider bind mount now contains, each with the wider mount's path.
+    /// Maps the volume of each existing bind mount that now lies inside another bind mount to the path of that enclosing mount.
     package var absorbed: [String: String] = [:]
     /// The project's deployed services that are no longer in its files.
     package var departed: [WorkloadName] = []

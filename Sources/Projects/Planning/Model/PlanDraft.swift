@@ -69,8 +69,8 @@ final class PlanDraft {
         let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
         var keys: [WorkloadName: String] = ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
             of: all.filter { !$0.placement.home.isEmpty })
-        // Keep the key of a workload whose home host is changing, because a new key would reissue its stale deployment order and
-        // hide it from the agent that repairs it.
+        // Keep the key of a workload whose home host is changing. A new key would reissue the workload's stale deployment order,
+        // and the agent would then no longer detect and repair that order.
         for spec in ProjectGroups.specsWithDividedHome(among: current) where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
         }
@@ -164,7 +164,8 @@ final class PlanDraft {
         if case .files(let value)? = ask(question) { value } else { [] }
     }
 
-    /// Returns the state that a path will have after the operations planned so far.
+    /// Returns the state that a path will have after the operations planned so far. Assumes an empty directory while the query is
+    /// unanswered.
     func state(of path: String) -> PathState {
         if newDirectories.contains(path) { return .emptyDirectory }
         if case .path(let state)? = ask(.path(path)) { return state }

@@ -69,8 +69,8 @@ struct RunPlanner {
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
-    /// Returns the workload with network links, so that the project's services accept its calls. As with docker, their calls to
-    /// the service's name don't reach the one-off run.
+    /// Returns the workload with network links, so that the project's services accept its calls. As with docker, calls to the
+    /// service's name don't reach the one-off run.
     private func linkedWorkload() throws(PlanRefusal) -> AppliedWorkload {
         guard intent.project != nil else { return intent.workload }
         var linked: [AppliedWorkload] = [intent.workload]
@@ -203,7 +203,8 @@ struct RunPlanner {
 
     // MARK: Building the spec for a remote host
 
-    /// Returns the spec to send to `host`. Returns nil if the host has an earlier release, which can run only the applied version.
+    /// Returns the spec to send to `host`. Returns nil to run the applied version instead, if the host has an earlier release or
+    /// the applied config can't be read.
     private func spec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
         let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
         let ordered: [Mount] =
