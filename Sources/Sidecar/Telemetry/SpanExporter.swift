@@ -25,7 +25,7 @@ final class SpanExporter {
     /// The completion handler of a pending `drain`.
     private var drained: (() -> Void)?
 
-    /// Creates an exporter. `warn` is called when exports start failing, and when they succeed again.
+    /// Creates an exporter. `warn` is called when exports start failing, when they succeed again, and when spans are rejected.
     init(
         _ endpoint: TelemetryEndpoint, source: SpanSource, on loop: any EventLoop,
         warn: @escaping (String) -> Void
@@ -41,7 +41,7 @@ final class SpanExporter {
         scheduleSend()
     }
 
-    /// Sends all queued spans, and calls `completion` once the collector has responded or `timeout` has passed.
+    /// Sends the queued spans, and calls `completion` once the queue is empty, an export has failed, or `timeout` has passed.
     func drain(atMost timeout: TimeAmount, _ completion: @escaping () -> Void) {
         guard !queue.isEmpty else { return completion() }
         drained = completion

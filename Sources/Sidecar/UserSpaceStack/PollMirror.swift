@@ -32,8 +32,8 @@ final class PollMirror {
 
     func beginRound() { round &+= 1 }
 
-    /// Registers the `events` that libslirp wants for `descriptor`. Returns the index by which it queries the result, which is
-    /// the descriptor itself.
+    /// Registers the `events` that libslirp wants for `descriptor`. Returns the descriptor itself, as the index under which
+    /// libslirp later asks for the ready events.
     func register(_ descriptor: Int32, _ events: Int32) -> Int32 {
         let index = Int(descriptor)
         if index >= entries.count {
@@ -124,7 +124,7 @@ final class PollMirror {
 
     /// Converts libslirp's poll flags to epoll's. Urgent data is omitted and read inline, because libslirp would mark the wrong byte.
     private static func kernelBits(_ events: Int32) -> UInt32 {
-        // epoll always reports errors, but the error bit keeps the mask nonzero, which marks the descriptor as registered.
+        // epoll reports errors even if they aren't requested. The error bit is set because a zero mask means "not registered".
         var bits = fault.kernel
         if events & read.asked != 0 { bits |= read.kernel }
         if events & write.asked != 0 { bits |= write.kernel }
@@ -132,7 +132,7 @@ final class PollMirror {
     }
 
     /// Converts epoll's events to libslirp's. Readability, errors and hang-ups are reported only if libslirp asked to read,
-    /// because it aborts if told to read while its buffer is full. A write detects the same error.
+    /// because libslirp aborts if told to read while its buffer is full. Otherwise, libslirp detects an error when it writes.
     private static func events(_ bits: UInt32, wanted: Int32) -> Int32 {
         guard wanted & read.asked != 0 else {
             let isReady = bits & (write.kernel | fault.kernel | hangUp.kernel) != 0

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Detects whether sockets close so often that libslirp's buffers are worth reusing, which doubles the memory for each.
+/// Detects whether sockets close so often that libslirp's buffers should be reused. Reuse doubles the memory for each socket.
 struct SocketChurn {
     private static let closesMinimum = 64
     private static let period = MonotonicTime.Duration.seconds(1)

@@ -20,7 +20,7 @@ struct StackChannel {
     enum ReceiveResult {
         case message(ArraySlice<UInt8>, flow: Int32)
         case nothing
-        /// The other end has closed, or has sent a malformed message.
+        /// The other end has closed, or receiving has failed.
         case end
     }
 
@@ -33,7 +33,8 @@ struct StackChannel {
 
     var isBlocked: Bool { !queue.isEmpty }
 
-    /// Sends or queues a packet. If no more than `reserve` queue slots are free, drops it, closes its descriptor and returns false.
+    /// Sends or queues a packet. If the queue has too few free bytes, or no more than `reserve` free slots, drops the packet,
+    /// closes its descriptor and returns false.
     mutating func send(_ packet: Packet, leaving reserve: Int = 0) -> Bool {
         if queue.isEmpty, transmit(packet) { return true }
         guard queue.append(packet, leaving: reserve) else {
@@ -48,7 +49,7 @@ struct StackChannel {
         while let packet = queue.first, transmit(packet) { queue.removeFirst() }
     }
 
-    /// Tries to send a packet, and returns false if it must be retried. A closed peer counts as sent, because `receive` reports that.
+    /// Tries to send a packet, and returns false if it must be retried. Other errors count as sent; `receive` detects a closed peer.
     private func transmit(_ packet: Packet) -> Bool {
         var flow = packet.flow
         let sent = packet.bytes.withUnsafeBytes {

@@ -83,7 +83,7 @@ extension StackClient {
         return true
     }
 
-    /// Returns whether the stack may open this flow: either its query was approved, or its destination needs no query.
+    /// Returns whether the stack may open this flow: the sidecar has approved its query, or its destination needs no query.
     private func mayOpen(_ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask else { return false }
         if let known = running?.questions.removeValue(forKey: number) {
@@ -97,8 +97,10 @@ extension StackClient {
             && meshRange.isDialableAddress(tuple.destination.address)
     }
 
-    /// Records a connection query from the stack, evicting the oldest (lowest-numbered) at the limit. Some never lead to a flow,
-    /// because the workload gave up or the stack timed out.
+    /// Records a connection query from the stack. Returns false if its number is invalid or already in use.
+    ///
+    /// At the limit, the older half of the queries is evicted. Queries can be left over when the workload gives up or the stack
+    /// times out.
     private func recordQuestion(_ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask, let count = running?.questions.count,
             running?.questions[number] == nil

@@ -46,7 +46,7 @@ package final class StackClient {
     private var hasStarted = false
     /// Whether the restart backoff after a process's exit is in progress.
     private var isPaused = false
-    /// The completion handler and timeout of a pending `settle` call.
+    /// The completion handler and timeout of a pending `measureBacklog` call.
     private var settling: (body: (DrainBacklog?) -> Void, timeout: Scheduled<Void>)?
     var running: Running?
     /// The number of the current stack process, so that late answers to an earlier process's queries are ignored.
@@ -54,8 +54,8 @@ package final class StackClient {
     private var pause = StackClient.pauses.lowerBound
     private var allowances: [Allowance: MonotonicTime?] = [:]
     private var ranges: [EgressRange: MonotonicTime?] = [:]
-    /// The endpoints to which the stack accepts connections without querying. A withdrawn one is kept as false, because
-    /// connections may still be in transit.
+    /// The endpoints to which the stack accepts connections without asking the sidecar. A withdrawn endpoint maps to false,
+    /// because reports of connections to it may still be in transit.
     private(set) var served: [IPv4Endpoint: Bool] = [:]
     /// The number of datagrams for the workload that were dropped because the queue was full.
     package private(set) var droppedDatagramCount: UInt64 = 0
@@ -113,8 +113,8 @@ package final class StackClient {
         startProcess()
     }
 
-    /// Reports that a descriptor is readable without reading from it. Used for the TAP, whose frames belong to the stack's
-    /// process, and for the socket whose messages carry descriptors.
+    /// Calls a closure when a descriptor is readable, without reading from it. Only the stack's process may read the TAP, and the
+    /// messages on the stack's socket carry descriptors.
     private final class ReadableHandler: SocketHandler {
         private let body: () -> Void
         init(_ body: @escaping () -> Void) { self.body = body }
@@ -141,7 +141,7 @@ package final class StackClient {
         sendCommand(.settle)
     }
 
-    /// Resets all egress connections, and calls `body` once the stack has reported them.
+    /// Resets all egress connections, and calls `body` once the stack has reported them or `duration` has passed.
     package func resetEgressConnections(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
         sendCommand(.abandon)
         measureBacklog(atMost: duration) { _ in body() }
@@ -186,7 +186,7 @@ package final class StackClient {
         sendCommand(.withdraw(endpoint))
     }
 
-    /// Makes the stack forward to the sidecar the DNS queries for these name servers outside the mesh, replacing any earlier list.
+    /// Sets the name servers outside the mesh whose DNS queries the stack redirects to the sidecar. Replaces any earlier list.
     package func interceptDNS(at servers: [Endpoint]) {
         let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
         for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {

@@ -18,7 +18,7 @@ package protocol StackClientDelegate: AnyObject {
     func stack(
         _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
         to destination: Endpoint)
-    /// Called when the workload has sent a FIN after the data in the connection's socket (`isClean`), or the connection was reset.
+    /// Called when the workload has closed its side of a connection. `isClean` is true for a FIN and false for a reset.
     func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool)
     /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `refuse`.
     func stack(

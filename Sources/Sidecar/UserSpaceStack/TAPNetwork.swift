@@ -68,8 +68,7 @@ final class TAPNetwork: StackClientDelegate {
         }
     }
 
-    /// Warns if a reload added an egress rule inside the workload's mesh range, which only a restart can
-    /// move.
+    /// Warns if a reload added an egress rule that overlaps the workload's virtual IP range. The range can change only on a restart.
     func warnIfEgressOverlapsMesh() {
         var choice = RangeChoice(driver.core.configuration)
         choice.kept = driver.range
@@ -118,7 +117,7 @@ final class TAPNetwork: StackClientDelegate {
             if listeners.contains(StackListener(dial.destination, .tcp)) {
                 return stack.answer(id, .open)
             }
-            // A replacement sidecar may see a dial before it has reconnected to the callee, so it retries.
+            // Retry for a short time in a replacement sidecar, which may not have reconnected to the callee yet.
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
@@ -219,10 +218,10 @@ final class TAPNetwork: StackClientDelegate {
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
-    /// Makes the sidecar answer DNS queries sent to the host's current name servers, whose list is reread at most every 20 ms.
+    /// Makes the sidecar answer DNS queries sent to the host's current name servers. Rereads their list at most every 20 ms.
     ///
-    /// A program without an image sends queries there after the host has replaced /etc/resolv.conf, until init has remounted the
-    /// workload's own file. Some resolvers cache the file for seconds.
+    /// When the host replaces /etc/resolv.conf, a program without an image sees the host's file until init remounts the
+    /// workload's own. Some resolvers then cache the host's servers for seconds.
     private func refreshHostNameServers() {
         let now = MonotonicTime.current()
         guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)

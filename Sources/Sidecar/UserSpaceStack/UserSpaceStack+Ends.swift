@@ -8,8 +8,8 @@ import SystemIO
 import Workloads
 
 extension UserSpaceStack {
-    /// Lets the gate review closing connections, based on the state of libslirp's buffers. Must be called while `PollMirror` has
-    /// this round's requested events.
+    /// Passes the state of libslirp's buffers to `StackGate`, so that it can advance the connections that are closing. Must be
+    /// called while `PollMirror` has this round's requested events.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
     func reviewClosingFlows(_ slirp: SlirpStack) -> Int32? {
@@ -41,8 +41,7 @@ extension UserSpaceStack {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
         gate.handleSocketHangUp(
             flow, hasError: hasError, hasToWrite: slirp.poll.hasPendingWrite(descriptor), at: .current())
-        // Hide the failure from libslirp, because a failed write would make it send a FIN to the other side or drop data that it
-        // has read.
+        // Hide the failure from libslirp. After a failed write, libslirp would send a FIN to the other side or drop buffered data.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
             _ = slirp.poll.hideFailure(of: descriptor, hasInput: false)
         }

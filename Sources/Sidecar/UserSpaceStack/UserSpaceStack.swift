@@ -58,8 +58,8 @@ package final class UserSpaceStack {
     var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
-    /// The maximum number of commands per round. It covers all that can be queued, so that a socket's close can't overtake an
-    /// earlier reset command.
+    /// The maximum number of commands per round. The limit exceeds the sidecar's queue, so that a reset command is handled before
+    /// the close of its socket.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
     /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to virtual IPs, or -1 with `veth`.
@@ -124,7 +124,7 @@ package final class UserSpaceStack {
             socketClosed(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
         }
         closed.removeAll(keepingCapacity: true)
-        // Call libslirp even if nothing is ready, because that advances its clock, which it uses for the frames that follow.
+        // Call libslirp even if nothing is ready. The call advances libslirp's clock, which must be current for the next frames.
         slirp.serve(socketsToo: !tap.isBlocked)
         feedQueuedFrames(slirp)
         if readsFrames || isSettling { processFrames(slirp) }
@@ -309,8 +309,8 @@ package final class UserSpaceStack {
         }
     }
 
-    /// Returns the scope of `address`. If the kernel can't tell, it is treated as this host's, which no network-wide egress rule
-    /// allows.
+    /// Returns the scope of `address`. An address of unknown scope counts as this host's, so that no rule for a whole network
+    /// allows it.
     private static func scope(of address: IPv4Address) -> AddressScope {
         switch mesh_address_place(address.number.bigEndian) {
         case Int32(MESH_PLACE_ELSEWHERE): .elsewhere
@@ -319,8 +319,8 @@ package final class UserSpaceStack {
         }
     }
 
-    /// Returns false for a time-limited allowance to one of this host's addresses, because the owner of a DNS name could point it
-    /// there.
+    /// Returns false for a time-limited allowance to one of this host's addresses. Such allowances come from DNS answers, and the
+    /// owner of a name could point it at this host.
     private func mayAllow(_ address: IPv4Address, _ until: MonotonicTime?) -> Bool {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }

@@ -53,7 +53,7 @@ package enum UserSpaceStackProcess {
     }
 
     /// Enters the sandbox, except for the seccomp filter. Returns the listener (-1 if there is none) and the maximum number of
-    /// libslirp sockets.
+    /// libslirp sockets, or nil after logging a failure.
     package static func confine(forwards: Bool) -> (listener: Int32, flowsMaximum: Int)? {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)

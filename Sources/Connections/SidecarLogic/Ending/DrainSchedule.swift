@@ -49,8 +49,8 @@ package struct DrainSchedule: Sendable {
     }
 
     private static let grace = MonotonicTime.Duration.seconds(1)
-    /// The minimum duration of an interrupted drain. The signal that stopped the program may reach the launcher twice, and must
-    /// not cut off a final short message.
+    /// The minimum duration of an interrupted drain. The launcher may receive the program's stop signal twice, and the second
+    /// signal must not cut off the program's last short message.
     private static let shortest = MonotonicTime.Duration.milliseconds(200)
     private static let earlierLauncherTimeout = MonotonicTime.Duration.milliseconds(1_500)
 

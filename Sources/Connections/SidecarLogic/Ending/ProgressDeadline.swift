@@ -19,8 +19,8 @@ package struct ProgressDeadline: Sendable {
         progressAt = now
     }
 
-    /// Returns the deadline for delivering the data that precedes a reset. It is short because a blocked writer is waiting for
-    /// the error.
+    /// Returns the deadline for delivering the data that precedes a reset. The deadline is short, because a blocked writer may be
+    /// waiting for the reset.
     package static func beforeReset(at now: MonotonicTime) -> ProgressDeadline {
         ProgressDeadline(stall: Limits.resetStallTimeout, limit: Limits.resetTimeout, at: now)
     }

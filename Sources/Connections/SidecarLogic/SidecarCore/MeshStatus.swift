@@ -28,7 +28,7 @@ package struct MeshStatus {
         package var latency: MonotonicTime.Duration?
         package var open: Int
         package var taken: UInt64
-        /// The number of failed flows, and of temporary exclusions.
+        /// The number of failed flows, and the number of times that the instance was excluded from load balancing.
         package var failed: UInt64
         package var pauses: UInt64
         /// Why the instance is temporarily excluded from load balancing.
@@ -51,7 +51,7 @@ package struct MeshStatus {
         package var ruleCount: Int
         /// Whether two policies of one epoch conflict. Only a policy that supersedes both is accepted.
         package var isFrozen: Bool
-        /// Whether flows are blocked because our certificate requires a policy that hasn't arrived.
+        /// Whether flows are blocked because this sidecar's certificate requires a policy that hasn't arrived.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
         /// Whether the policy requires periodic freshness beacons. `freshUntil` is when the latest one expires, or nil before the

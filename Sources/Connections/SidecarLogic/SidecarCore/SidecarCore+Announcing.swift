@@ -61,7 +61,8 @@ extension SidecarCore {
         if isElsewhere { handleHostAddressChange() }
     }
 
-    /// Registers this instance's certificates and announcements with the node, along with the tombstone that withdraws them.
+    /// Registers this instance's certificates and announcements with the node, along with a signed withdrawal (tombstone) for the
+    /// node to publish if this sidecar dies.
     mutating func register() {
         guard let credential, isNodeConnected, !isStopping else { return }
         announcedSequence += 1
@@ -102,7 +103,7 @@ extension SidecarCore {
         }
         if topic == TopicName.service(configuration.workload) { announcement.set(tag: statement?.tag) }
         announcement.set(zone: endpoints.zone)
-        // If the announcement is too large, drop the zone first and then, if it has an instance tag, the last endpoints.
+        // If the announcement is too large, drop the zone first. Then, if it has an instance tag, drop endpoints from the end.
         while true {
             do { return try announcement.signed(by: credential.signingKey) } catch {
                 if announcement.zone != nil {

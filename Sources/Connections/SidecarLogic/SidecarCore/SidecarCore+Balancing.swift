@@ -103,8 +103,8 @@ extension SidecarCore {
         return true
     }
 
-    /// Lets the flows that wait for the HTTP process continue without it, because the launcher starts no process after the
-    /// program has exited.
+    /// Lets the flows that are waiting for the HTTP process continue without it. The launcher starts no process after the program
+    /// has exited.
     mutating func stopAwaitingBalancer() {
         if balancing.state == .starting { handleBalancing(.state(.unavailable)) }
     }
@@ -116,8 +116,7 @@ extension SidecarCore {
         }
         (flow.since, flow.refusals, flow.refusal) = (now.monotonic, [], nil)
         flow.route = FlowRoute(subset: flow.route.subset, connection: connection, preferred: preferred)
-        // Fail the request immediately if the callee has no session and none is expected, because a new connection would be
-        // refused too.
+        // Fail the request immediately if the callee has no session and none is expected. A new connection would be refused too.
         guard
             !sessions(of: flow.workload, in: flow.route.subset).isEmpty
                 || isPortBeingReplaced(flow, of: callee)
@@ -205,8 +204,7 @@ extension SidecarCore {
         updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
             $0.add(summary, at: $1)
         }
-        // Check that the peer is still alive, because requests on open flows would otherwise wait a full lease period for a
-        // failed host.
+        // Probe the peer. If its host has failed, requests on open flows would otherwise wait until the lease expires.
         if summary.hasUnanswered { expectReply(of: summary.link) }
     }
 }

@@ -52,7 +52,7 @@ extension SidecarCore {
         return certificate.topics.contains(TopicName.channels(configuration.workload.namespace))
     }
 
-    /// Updates topics and subscribers after a change of the configuration or our certificate.
+    /// Updates topics and subscribers after a change of the configuration or of this sidecar's certificate.
     mutating func updateChannels() {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
@@ -124,7 +124,7 @@ extension SidecarCore {
         connect(subscriber: id)
     }
 
-    /// Evicts an unreachable subscriber if the table is full.
+    /// Evicts an unreachable subscriber if the table is full. Returns whether there is room for a new subscriber.
     private mutating func makeRoomForSubscriber() -> Bool {
         guard channels.subscribers.count >= Limits.channelListenersMaximum else { return true }
         let away = channels.subscribers.filter { $0.value.flow == nil && $0.value.failures > 0 }
@@ -156,7 +156,7 @@ extension SidecarCore {
 
     // MARK: Publishing
 
-    /// Retries all subscribers after a change of authorization inputs or sessions.
+    /// Tries to open a channel flow to each subscriber that has none. Call this when authorization inputs or sessions change.
     mutating func decideChannels() {
         guard !channels.subscribers.isEmpty else { return }
         let ids = channels.subscribers.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
@@ -234,7 +234,7 @@ extension SidecarCore {
         effects.append(.openStream(handle, link, FlowOpen(port: .channels, sourcePort: 0), permit))
     }
 
-    /// The first handle number for channel flows. The sidecar's I/O shell numbers all other flows from 1.
+    /// The base of the handle numbers for channel flows, which keeps them apart from the numbers that the I/O layer assigns.
     private static let firstChannelFlow: UInt64 = 1 << 62
 
     private func channelFlow(

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Applies a new configuration. The caller has already checked that none of the changed keys requires a restart.
+    /// Applies a new configuration, which must not differ from the current one in a key that requires a restart.
     mutating func applyConfiguration(_ configuration: WorkloadConfiguration) {
         let announcedBefore = (self.configuration.serves, self.configuration.servesDetectedPorts)
         let wasServer = self.configuration.isServer

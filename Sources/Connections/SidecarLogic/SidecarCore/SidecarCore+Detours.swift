@@ -63,8 +63,8 @@ extension SidecarCore {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
 
-    /// The multiplier for redial delays. In a large domain all hosts redial a silent host, which could worsen
-    /// an overload.
+    /// The multiplier for redial delays, which grows with the size of the domain. All hosts redial a silent host, and could
+    /// worsen its overload.
     var backoffFactor: UInt64 {
         UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1)
     }
@@ -105,7 +105,7 @@ extension SidecarCore {
 extension Limits {
     /// The number of hosts that a dial tries as relays, in addition to the callee's announced relays.
     static let detoursTried = 4
-    /// How long a replica may be silent before it is dialled again; doubled each time, until it answers.
+    /// How long a replica may be silent before it is dialled again. The time doubles with each unanswered dial, up to four times.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
     /// The number of connected domain store replicas for which `backoffFactor` increases by one.
     static let replicasPerSilence = 8

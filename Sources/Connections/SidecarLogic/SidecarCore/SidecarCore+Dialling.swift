@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Subscribes to a callee's topic and stays connected to it for the rest of the sidecar's life.
+    /// Subscribes to a callee's topic and connects to its instances. The sidecar then stays connected while the callee is configured.
     mutating func startUsingCallee(_ name: WorkloadName) {
         guard callees[name] != nil else { return }
         callees[name]?.isWanted = true
@@ -184,7 +184,7 @@ extension SidecarCore {
         releaseReadyInstanceDials()
     }
 
-    /// Evicts an expired or unreachable instance if the table is full.
+    /// Evicts an expired or unreachable instance if the table is full. Returns whether there is room for a new instance.
     private mutating func makeRoomForInstance(for name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// An action for the I/O shell to perform. Effects are performed in order: `persistAddresses` completes before any later
+    /// An action for the I/O layer to perform. Effects are performed in order: `persistAddresses` completes before any later
     /// effect, and a `record` is handed off before a later `cut` or `closeLink`.
     package enum Effect {
         /// Send the node this sidecar's announcements, and the tombstone to publish if the sidecar dies.
@@ -19,8 +19,8 @@ extension SidecarCore {
         case persistAddresses([UInt8])
         /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyHead)
-        /// Store this signed policy for `Input.policy` at the next start. Policies of the same epoch are
-        /// stored side by side.
+        /// Store this signed policy, to be passed back as `Input.policy` at the next start. Conflicting policies of the same
+        /// epoch are all kept.
         case persistPolicy([UInt8])
         /// Send a policy message to the node. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
@@ -31,8 +31,8 @@ extension SidecarCore {
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, DialTarget)
-        /// Request a callback: send the instance the request built by `makeCallbackRequest`, and start a handshake on the inbound
-        /// connection that presents the request's number.
+        /// Ask an unreachable instance to connect back to this sidecar. Send the request from `makeCallbackRequest`, and start a
+        /// handshake on the inbound connection that presents the request's number.
         indirect case askForCall(LinkID, DialTarget)
         /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
         case callBack(CallbackID, [Endpoint])

@@ -46,8 +46,7 @@ extension SidecarCore {
 
     /// Whether the host's search list applies to the name of a `lookUp` effect.
     package func usesSearchList(for host: String) -> Bool {
-        // The targets of `names` entries also use the search list, because the workload's resolver never sees them and so can't
-        // expand them.
+        // Apply the search list to the targets of `names` entries too. The workload's resolver never sees those targets.
         egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
     }
 
@@ -62,7 +61,7 @@ extension SidecarCore {
         if isEgressAllowed {
             for range in grants { allowEgress(range, until: egress.grants[range]?.until) }
         }
-        // Record an unknown, unlisted single-label name as refused, because the program may have meant a workload.
+        // Record a refusal for a single-label name that doesn't exist and isn't in `egress`. The program may have meant a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
             recordRefusal(name: NameQuestion(kind: .a, name: host))
         }
@@ -96,7 +95,8 @@ extension SidecarCore {
         if egressNames.beginLookup(host) { effects.append(.lookUp(host)) }
     }
 
-    /// Logs, once per address, the `egress` entry needed for a name that resolves to an internal address.
+    /// Logs and records which `egress` entry is needed for a name that resolves to an internal address. Addresses that were
+    /// already reported are skipped.
     private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
         for address in egressNames.updateRefusedAddresses(host, addresses) {
             for ports in egress.ports(of: host) {
@@ -129,10 +129,10 @@ extension SidecarCore {
         effects.append(range.endpoint.map { .revokeEgress($0) } ?? .revokeEgressRange(range))
     }
 
-    /// Whether new flows may leave the mesh: only if they can be recorded, and our certificate isn't revoked.
+    /// Whether new flows may leave the mesh. They may not while they can't be recorded, or while this sidecar's certificate is revoked.
     package var isEgressAllowed: Bool { !isBlockedByRecordQueue && !isEgressRevoked }
 
-    /// Closes egress flows if our certificate is revoked. New flows are allowed again once a policy lifts the
+    /// Closes egress flows if this sidecar's certificate is revoked. New flows are allowed again once a policy lifts the
     /// revocation or an unrevoked certificate arrives.
     mutating func updateEgressForRevocation() {
         let wasRevoked = isEgressRevoked

@@ -28,8 +28,8 @@ extension SidecarCore {
     mutating func routeOutboundFlow(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
-        // Two kinds of flows are exempt from the limit on waiting flows: published ports have their own limit, and an HTTP
-        // upstream belongs to a connection that is already open.
+        // Two kinds of flows are exempt from the limit on waiting flows. Flows from published ports have their own limit, and
+        // flows from the HTTP process serve a connection that is already open.
         guard
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
@@ -41,7 +41,7 @@ extension SidecarCore {
         assignToInstance(id)
     }
 
-    /// Whether every known instance has a session, so that no discovery or dial is needed.
+    /// Whether discovery is over and the callee has at least as many sessions as announced instances.
     private func isFullyConnected(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
@@ -61,8 +61,8 @@ extension SidecarCore {
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         trackFlowStart(id, link)
         awaitAcceptance(of: id, flow.port)
-        // Start the answer timer even if the callee has only one instance, so that a new instance is preferred immediately if
-        // this one is silent.
+        // Start the answer timer even if the callee has only one instance. If that instance doesn't answer, an instance that
+        // appears later is then preferred immediately.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
         if flow.publication != nil, ingressPath(of: flow).isOutside { open.client = flow.source }
@@ -191,7 +191,7 @@ extension SidecarCore {
     /// Whether the program refused the port, or hasn't opened it in time.
     package func isDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
-    /// Probes the closed ports immediately on behalf of a caller.
+    /// Probes the ports that are down or starting and that a caller has asked about.
     mutating func probeClosedPorts() {
         for port in downPorts.union(startingPorts.keys).sorted() { handleProbeTimer(port) }
     }
@@ -245,14 +245,13 @@ extension SidecarCore {
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
     }
 
-    /// Handles the shell's report that a flow has closed.
+    /// Handles the I/O layer's report that a flow has closed.
     mutating func handleFlowEnded(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id] else {
             balancing.connections[id] = nil
             return
         }
-        // Reset the stream of a flow that is still only offered, because the I/O shell hasn't attached the flow to the stream and
-        // can't reset it.
+        // Reset the stream here if the peer hasn't accepted the flow yet. The I/O layer hasn't attached such a flow to its stream.
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }

@@ -46,7 +46,7 @@ extension SidecarCore {
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
-        /// The I/O shell is able to report every connection attempt that finds no listener, and will do so.
+        /// The I/O layer reports every connection attempt that finds no listener.
         case seesRefusedDials
         case dialRefused(RefusedDial)
         /// The workload has sent an ICMP echo request to this address.
@@ -59,11 +59,11 @@ extension SidecarCore {
         case linkClosed(LinkID, CloseReason, detail: String)
         /// A control frame other than `open` has arrived on a link.
         case frame(LinkID, ControlFrame)
-        /// The peer requests a flow, to which the shell has assigned a handle.
+        /// The peer requests a flow, to which the I/O layer has assigned a handle.
         case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpen)
-        /// The I/O shell has opened this stream for an outbound flow.
+        /// The I/O layer has opened this stream for an outbound flow.
         case streamOpened(FlowHandle, StreamID)
-        /// The shell could not open a stream for `offerStream`.
+        /// The I/O layer could not open a stream for `offerStream`.
         case offerFailed(FlowHandle, LinkID, CloseReason)
         /// The workload accepted, or refused, the connection of an inbound flow.
         case delivered(FlowHandle)

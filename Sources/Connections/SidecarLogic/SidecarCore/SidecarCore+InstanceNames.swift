@@ -21,8 +21,8 @@ extension SidecarCore {
         addresses?.own = nil
     }
 
-    /// Returns the virtual address of another instance, or nil if that address is already in use. A predecessor of this instance
-    /// has the same tag, and therefore gets nil.
+    /// Assigns and returns the virtual address of another instance. Returns nil if there is no tag, or if the address is taken.
+    /// This instance's predecessor has the same tag as this instance, and therefore gets nil.
     @discardableResult
     mutating func address(of tag: InstanceTag?, of name: WorkloadName) -> UInt32? {
         guard let tag, let address = addresses?.assign(name, instance: tag), address != ownInstanceAddress
@@ -103,7 +103,7 @@ extension SidecarCore {
     }
 
     /// Returns whether the name `asked` resolves to all instances of the workload, as declared by those instances. For the
-    /// sidecar's own workload, this holds whenever this instance has a statement. Names ending in `.mesh` are never lists.
+    /// sidecar's own workload, that is the case if this instance has its own address. Names ending in `.mesh` never do.
     func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
@@ -111,14 +111,15 @@ extension SidecarCore {
             ?? false
     }
 
-    /// Returns an instance's address, or nil if it has never been seen. A sole instance has the label 1.
+    /// Returns the address of the instance with this label, or nil if the instance is unknown or has no address. A sole instance
+    /// has the label 1.
     mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
         let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.tag(of: name, label: label) {
             guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
-            // Return the address form in which the caller appeared, because programs usually follow a reverse lookup with a
-            // forward lookup and compare the addresses.
+            // Return the loopback address if the calling workload appeared at one. Programs often follow a reverse lookup with a
+            // forward lookup, and compare the addresses.
             let isLocal: Bool =
                 callees[name] == nil && callers[name].map(VirtualAddresses.isLoopbackSourceAddress) == true
             return isLocal ? VirtualAddresses.loopbackSourceAddress(of: address) : address
@@ -132,7 +133,8 @@ extension SidecarCore {
 
     // MARK: Dials to instances without a session
 
-    /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress.
+    /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress,
+    /// or if too many attempts are paused.
     mutating func holdDialForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
@@ -149,8 +151,8 @@ extension SidecarCore {
         return true
     }
 
-    /// Connects to the instance at this address. Returns true if it is announced but has sent no verdicts
-    /// yet.
+    /// Starts connecting to the instance at this address. Returns true if the instance is announced but hasn't sent its per-port
+    /// access decisions yet.
     private mutating func isConnectingToInstance(at address: UInt32) -> Bool {
         guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
         else { return false }

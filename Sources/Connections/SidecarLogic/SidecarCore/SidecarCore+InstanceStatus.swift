@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    /// Returns the connected instances, aggregated over their ports: the highest latency, and any exclusion.
+    /// Returns the status of the callee's connected instances. Each status has the highest latency and the summed counts of all ports.
     func instances(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
         guard let callee = callees[name] else { return [] }
         return callee.sessions.compactMap { id in

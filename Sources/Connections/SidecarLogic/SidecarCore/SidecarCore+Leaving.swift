@@ -105,7 +105,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// The minimum connection age at shutdown. An instance that is being replaced waits for younger connections, for at most
-    /// `leavingDuration`.
+    /// The age below which an inbound connection counts as new. An instance that is being replaced waits for new connections
+    /// before it stops, for at most `leavingDuration`.
     static let youngFlowDuration = MonotonicTime.Duration.milliseconds(500)
 }

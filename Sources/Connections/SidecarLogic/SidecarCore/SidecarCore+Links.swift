@@ -73,7 +73,8 @@ extension SidecarCore {
         }?.key
     }
 
-    /// Returns whether an older duplicate session is presumed dead, because neither end would have redialled while it still worked.
+    /// Returns whether the older of two sessions with one instance is presumed dead. It is if it doesn't respond, or is too old
+    /// to be the result of simultaneous dials.
     private func isAbandoned(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
@@ -92,8 +93,8 @@ extension SidecarCore {
         return dialler(first).lexicographicallyPrecedes(dialler(second)) ? new : old
     }
 
-    /// Stops opening flows on `loser`, and closes it once it has none. Its flows continue, and the peer may
-    /// open more until it sees the other session.
+    /// Stops opening flows on `loser`, and closes that session once it has no flows. Open flows continue, and the peer may open
+    /// more until it sees the winning session.
     mutating func retireSession(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
         let winner = loser == first ? second : first
         links[loser]?.isRetired = true
@@ -368,8 +369,8 @@ extension SidecarCore {
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
         receive(verdicts.load, on: id)
         let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
-        // Record denied ports here only if the I/O shell can't report refused connections. If it can, only the ports that the
-        // program actually tried are recorded.
+        // Record denied ports here only if the I/O layer can't report refused connections. Otherwise, a port is recorded when the
+        // program tries to connect to it.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
             && !seesRefusedDials

@@ -85,9 +85,9 @@ extension SidecarCore {
             let due = since + Limits.livenessProbeDelay
             return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(of: id)
         }
-        // Extend the wait while data is moving, because the reply may be queued behind it. Sent data extends the wait only a
-        // limited number of times, because it may just be filling kernel buffers. A peer of an earlier release gets more
-        // extensions, because it would close this session when a new one arrives.
+        // Extend the wait while data is moving, because the reply may be queued behind the data. Sent data may just be filling
+        // kernel buffers, so it extends the wait a limited number of times. A peer of an earlier release gets more extensions,
+        // because it closes this session when a new one arrives.
         let before = link.liveness.byteCounts
         let after = byteCounts(on: link)
         let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
@@ -140,7 +140,7 @@ extension SidecarCore {
                 cut(id, .sessionLost, notifyPeer: true)
             }
         }
-        // Allow a grace period, because a peer that was only paused now replies on both sessions, in either order.
+        // Allow a grace period. A peer that was only paused replies on both sessions, in either order.
         timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
         closeIfPathIsGone(old)
     }

@@ -48,8 +48,8 @@ extension SidecarCore {
             return .nameError
         }
         let tag: InstanceTag? = addresses?.instance(at: asked)
-        // Remember which address form was queried, because programs usually follow a reverse lookup with a forward lookup and
-        // compare the addresses.
+        // Remember whether the mesh address or its loopback form was queried. Programs often follow a reverse lookup with a
+        // forward lookup, and compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
                 tag != nil && VirtualAddresses.isLoopbackSourceAddress(asked)
@@ -61,8 +61,8 @@ extension SidecarCore {
                 namespace: configuration.workload.namespace))
     }
 
-    /// Expands a short name: `db` to `db.mesh` if that is a known workload, or else, using the host's search
-    /// list, to a name listed in `egress`.
+    /// Expands a short name. An alias in `names` becomes its target, and `db` becomes `db.mesh` if that is a known workload.
+    /// Otherwise, the host's search list is tried for a name that `egress` lists. Any other name is returned unchanged.
     func fullName(_ name: String, _ query: QueryID) -> String {
         switch target(of: name, query) {
         case .workload(let workload):
@@ -93,15 +93,14 @@ extension SidecarCore {
         return choice[rotationIndex(of: query, among: choice.count)]
     }
 
-    /// Returns a rotation index. The query number is hashed, since alternating A and AAAA queries would bias
-    /// it.
+    /// Returns an index below `count` for round-robin answers. The query number is hashed, because alternating A and AAAA queries
+    /// would otherwise skip every other index.
     func rotationIndex(of query: QueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
-    /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the members that listen and to
-    /// this workload. Returns nil for other names or if no member is known yet; the query is then held as
-    /// usual.
+    /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the addresses of this workload and of the members that
+    /// have open ports. Returns nil for other names, for queries that get no address, or if no member is known yet.
     private func addresses(ofGroup question: NameQuestion, _ query: QueryID) -> NameAnswer? {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
@@ -272,8 +271,8 @@ extension SidecarCore {
 
     private func wantedListeners(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
         if hasVerdicts(name) {
-            // If `calls` lists no port, connections to a starting port are refused instead of waiting. A port
-            // that was open stays open while another instance starts.
+            // If `calls` lists no port, a port that the callee hasn't opened yet gets no listener, so connections to it are
+            // refused. An existing listener stays open while another instance starts.
             let reported = ports(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
@@ -297,8 +296,8 @@ extension SidecarCore {
         if hasNew { persistAddresses() }
         for name in callees.keys.sorted() {
             refreshListeners(of: name)
-            // A program may use a cached or forwarded address without a DNS query. Ports that `calls` doesn't
-            // list are known only from verdicts, so connect eagerly.
+            // Connect without waiting for a DNS query, because a program may use a cached address. Ports that `calls` doesn't
+            // list are known only once the callee has reported them.
             let isPublished = configuration.publish.contains { $0.callee == name }
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil

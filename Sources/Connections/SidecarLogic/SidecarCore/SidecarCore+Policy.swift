@@ -245,7 +245,7 @@ extension SidecarCore {
         }
     }
 
-    /// Closes the sessions with revoked peers, or all sessions if our certificate is revoked.
+    /// Closes the sessions with revoked peers, or all sessions if this sidecar's certificate is revoked.
     private mutating func closeRevokedSessions() {
         let isOwn = authorizer.isOwnCertificateRevoked
         if isOwn { log(.error, "this workload's certificate is revoked: all sessions closed") }
@@ -274,8 +274,8 @@ extension SidecarCore {
         }
     }
 
-    /// Renews the session's lease if the peer's policy head matches a local one. Flows are authorized only while both ends
-    /// enforce the same policy.
+    /// Renews the session's lease if the peer reports the same policy version (head) as this sidecar. Flows continue with
+    /// differing policies only until the lease expires.
     mutating func renewLeaseIfAgreed(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true

@@ -64,7 +64,7 @@ extension SidecarCore {
         if callee.sessions.isEmpty { finishPortQuery(name) }
     }
 
-    /// Sends CALLS on a new session, and includes the session in any query in flight.
+    /// Sends the called ports (a CALLS frame) on a new session, and includes the session in any pending port query.
     mutating func sendCallInterest(_ id: LinkID, to name: WorkloadName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
@@ -73,8 +73,10 @@ extension SidecarCore {
         sendPortQuery(id, callee.interest, callee.held.question)
     }
 
-    /// Asks a callee instance for its current ports. A peer of release 0.1.0, recognized by its never reporting a trust bundle,
-    /// gets a plain CALLS frame, because it would close the session on a numbered query.
+    /// Asks a callee instance for its current ports.
+    ///
+    /// Release 0.1.0 closes the session on a numbered query, so its peers get a plain CALLS frame. Such a peer is recognized by
+    /// not having reported a trust bundle.
     ///
     /// - Parameter question: the query's number, or 0 if any reply is sufficient.
     mutating func sendPortQuery(_ id: LinkID, _ interest: CalledPorts, _ question: UInt64) {

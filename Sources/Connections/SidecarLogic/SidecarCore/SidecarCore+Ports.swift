@@ -104,8 +104,8 @@ extension SidecarCore {
         return now.monotonic - since < Limits.startTimeout
     }
 
-    /// Schedules the next scan: soon if a port is awaited or the program has just started, and otherwise
-    /// later. Scanning stops while no caller is connected.
+    /// Schedules the next scan of the program's sockets. Scans are frequent while a port is awaited or the program has just
+    /// started. They stop if no caller is connected and no port is awaited.
     private mutating func schedulePortScan() {
         let interests = links.values.compactMap(\.interest)
         let found = Set((authorizer.found + openGatewayPorts).map(\.port))
@@ -124,7 +124,7 @@ extension SidecarCore {
             at: now.monotonic + (isMissed || isYoung ? Limits.fastPortScanInterval : Limits.portScanInterval))
     }
 
-    /// Asks the shell to scan the program's sockets, if port discovery is enabled.
+    /// Asks the I/O layer to scan the program's sockets, if port discovery is enabled.
     mutating func requestPortScan() {
         if configuration.servesDetectedPorts, !isStopping { effects.append(.findPorts) }
     }

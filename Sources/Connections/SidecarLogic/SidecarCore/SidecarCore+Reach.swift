@@ -156,7 +156,7 @@ extension SidecarCore {
         if canRequestCallback(provider) { requestCallback(instance, of: name, provider) }
     }
 
-    /// Whether a new session on `path` supersedes `old`, because only `old` is relayed.
+    /// Whether a new session on `path` is preferred to the session `old`, which is the case if only `old` is relayed.
     func isBetterPath(_ path: LinkPath, than old: LinkID) -> Bool {
         path != .relayed && links[old]?.path == .relayed
     }
@@ -205,7 +205,7 @@ extension SidecarCore {
         }
     }
 
-    /// Throws unless this workload accepts the caller.
+    /// Throws unless the certificate of the workload that requests a callback is valid, and this workload accepts it.
     private func validate(_ caller: VerifiedIdentity) throws(CallbackRefusal) {
         guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer) else {
             throw .untrusted("not a workload certificate")

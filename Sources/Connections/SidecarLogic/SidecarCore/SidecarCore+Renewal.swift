@@ -65,7 +65,7 @@ extension SidecarCore {
                 + (renewalProblem ?? "the issuer has not responded; run mesh check and see the node's log"))
     }
 
-    /// Whether two thirds of our certificate's lifetime have passed.
+    /// Whether two thirds of the lifetime of this sidecar's certificate have passed.
     package func isRenewalOverdue(at now: WallTime) -> Bool {
         credential?.lifetime.isRenewalOverdue(at: now) ?? false
     }
@@ -100,8 +100,8 @@ extension SidecarCore {
         }
     }
 
-    /// The change in the offset between the wall and monotonic clocks that is treated as a clock jump. Slewing between two inputs
-    /// stays below it.
+    /// The change in the offset between the wall and monotonic clocks that counts as a clock jump. Gradual adjustment (slewing)
+    /// between two inputs is smaller.
     static let stepMilliseconds: Int64 = 1000
 
     /// Resets wall-clock deadlines and reauthorizes all flows after a clock step.
@@ -127,14 +127,14 @@ extension SidecarCore {
         for id in links.keys.sorted() { sendBundleNumber(on: id) }
     }
 
-    /// Sends the peer the sequence number of our trust bundle, so that a dry run of a root rotation on the peer's host can see
-    /// which bundle we use.
+    /// Sends the peer the sequence number of this sidecar's trust bundle. A dry run of a root rotation uses it to see which
+    /// bundle each sidecar has.
     mutating func sendBundleNumber(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))
     }
 
-    /// Returns why the current bundle rejects the peer, or nil if it trusts the peer.
+    /// Returns why the current trust bundle rejects the peer. Returns nil if the bundle trusts the peer, or has already verified it.
     func trustError(of session: SessionPeer) -> TrustError? {
         guard let bundle = credential?.bundle, bundle.sequence != session.bundle else { return nil }
         do {

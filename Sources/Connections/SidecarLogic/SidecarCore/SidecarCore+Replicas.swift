@@ -146,8 +146,7 @@ extension SidecarCore {
         let unreachableSince = replica.unreachableSince ?? now.monotonic
         replica.unreachableSince = unreachableSince
         replicas[peer] = replica
-        // Scale the redial delay with the outage, so that a replica is found quickly after a short outage, and within a fraction
-        // of a long one.
+        // Scale the redial delay with the length of the outage. A replica is then found again within a fraction of that time.
         let timeout = min((now.monotonic - unreachableSince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
@@ -164,7 +163,7 @@ extension SidecarCore {
 
     // MARK: Authorization of replication
 
-    /// Returns the replica at the other end of a session, or nil if the peer isn't in our replica group.
+    /// Returns the replica at the other end of a session, or nil if the peer isn't another member of this instance's replica group.
     func replica(at id: LinkID) -> InstanceID? {
         guard let link = links[id], link.peer?.workload == configuration.workload,
             let certificate = link.session?.certificate.contents, let own = credential?.certificate.contents,
@@ -178,7 +177,7 @@ extension SidecarCore {
         links.keys.filter { replica(at: $0) == peer }.sorted()
     }
 
-    /// Reauthorizes replication on all sessions, and reports changes to the shell.
+    /// Reauthorizes replication on all sessions, reports changes in reachability, and retries the channel subscribers.
     mutating func reauthorizeReplicas() {
         decideChannels()
         guard isReplica else { return }
@@ -197,8 +196,8 @@ extension SidecarCore {
         updateReachableReplicas()
     }
 
-    /// Reauthorizes only the session that received a HEAD frame, if possible. Each session receives one every
-    /// few seconds, so checking all of them would be quadratic in the domain's size.
+    /// Reauthorizes replication after a HEAD frame, which reports the peer's policy version. If that session is still allowed, no
+    /// other is checked. Each session receives the frame every few seconds, so checking all would take quadratic time.
     mutating func reauthorizeReplicas(afterHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
