@@ -34,13 +34,14 @@ struct LaunchPlan {
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
     var isService = false
-    /// Whether root's launcher has switched to another user. Only the running node knows that this user may use the workload's name.
+    /// Whether root's launcher has switched to another user. That user's right to the workload's name is stored only in the
+    /// running node.
     var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
-    /// The caller's file descriptors that the program inherits.
+    /// The file descriptors that the launcher inherited and passes on to the program.
     var handed: [Int32]
-    /// The listening sockets on the host, one for each `publish` entry.
+    /// The listening sockets on the host for the published ports that the launcher has opened.
     var published: [Int32] = []
     /// The descriptors for the program's stdout and stderr if its output is logged; otherwise empty.
     var output: [Int32] = []

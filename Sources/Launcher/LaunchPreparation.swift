@@ -9,7 +9,7 @@ import Workloads
 struct LaunchPreparation {
     let arguments: LaunchArguments
     let programs: ExecutableLocator
-    /// The caller's descriptors that the program inherits.
+    /// The file descriptors that the launcher inherited and passes on to the program.
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
     let account = Account.current()
@@ -66,8 +66,8 @@ struct LaunchPreparation {
         let image = images.first
         let (command, executable) =
             if let image { (image.command, image.executable) } else { try findHostProgram(configuration) }
-        // Bind published ports now, while running as the caller (who may be allowed privileged ports), and so that a failure
-        // comes early.
+        // Bind published ports before switching users, because the launching user may be allowed to bind privileged ports. A
+        // failure is also reported early this way.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
         var guest: GuestRenewal?
         if arguments.action == .launch {
@@ -126,8 +126,8 @@ struct LaunchPreparation {
 
     private var isManaged: Bool { Directories.environment(MeshPaths.instanceNumberName) != nil }
 
-    /// Returns whether an image's program should run as PID 1. Runners of earlier releases don't set the variable, so their
-    /// workloads run under init.
+    /// Returns whether an image's program should run as PID 1. A runner requests this with an environment variable. Runners of
+    /// earlier releases don't set it, so their workloads run under init.
     private func runsAsPID1(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
             ? Directories.environment(MeshPaths.processOneName) != nil
@@ -158,7 +158,7 @@ struct LaunchPreparation {
                 address: try startNodeAndGetAddress(configuration, system))
         }
         let address = try startNodeAndGetAddress(configuration, system)
-        // Hashed as root, which vouches for the digest: the user may not be able to read the file.
+        // Hash the executable as root, because the target user may not be able to read the file. Root vouches for the digest.
         let digest = isLaunch ? executable.certifiedDigests(cache: system.cache) : nil
         let (account, paths) = try SystemLaunch.switchToUser(
             name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
@@ -191,8 +191,8 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IDMappingPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
-        // An unmanaged gateway has no program, so it needs no user namespace. A managed one has one so that the runner's user can
-        // inspect it.
+        // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway gets one so that the runner's
+        // user can inspect the process.
         try earlyLaunch.start(
             in: try InstanceDirectory(instance, in: paths), try programs.meshExecutable("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
@@ -352,7 +352,8 @@ struct LaunchPreparation {
 }
 
 extension LaunchPlan {
-    /// Adds the program's environment, its working directory, and its files for name resolution.
+    /// Sets the program's environment and stop signal. With an image, also records the image and its working directory. Without
+    /// one, also sets up the notification relay and the mounts of the name resolution files.
     fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: ExecutableLocator)
         throws(LaunchFailure)
     {

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The launcher stays in its caller's namespaces and holds no key. It parses the arguments and config,
-//   starts the sidecar (`EarlyLaunch`), and plans the rest while the sidecar loads. It then starts the node
-//   if none is running, forks the `NamespaceBuilder`, and supervises the workload (`Supervisor`). Finally it exits
+//   The launcher stays in its parent's namespaces and holds no key. It parses the arguments and config,
+//   starts the sidecar (`EarlyLaunch`) and, if none is running, the node. It plans the rest while the sidecar
+//   loads, forks the `NamespaceBuilder`, and supervises the workload (`Supervisor`). Finally it exits
 //   with the workload's status (`LaunchShutdown`).
 //
 //   The launcher is single-threaded, because a multithreaded process cannot enter a user namespace. This also
@@ -115,7 +115,8 @@ package enum Launcher {
     }
 }
 
-/// The builder's process ID and the launcher's end of every channel. The initializer forks the builder.
+/// The process ID of the `NamespaceBuilder`, and the launcher's end of every channel. The initializer forks the builder, except
+/// for a gateway.
 struct LaunchHandles {
     let signals: Int32
     let builder: pid_t

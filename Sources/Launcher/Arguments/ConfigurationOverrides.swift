@@ -16,15 +16,15 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     package private(set) var namespace: String?
     package var isBeside: Bool = false
     package var metricsPort: UInt16?
-    /// The remaining flags, in order. They stay unparsed until the namespace of the workload names in them is known, because a
-    /// later flag or the config file may set it.
+    /// The remaining flags, in order. They are parsed again once the workload's namespace is known, because a later flag or the
+    /// config file may set the namespace.
     private var texts: [RawFlag] = []
 
     var changesAccess: Bool { texts.contains { $0.key == "accepts" || $0.key == "publish" } }
 
     package init() {}
 
-    /// Stores the value of the flag for `key`, and throws if the value is invalid.
+    /// Stores the value of the flag for `key`. Throws if the value is invalid; values with workload names are validated later.
     package mutating func setValue(_ text: String, of key: ConfigurationKey) throws(ConfigurationError) {
         switch key.form {
         case .workload: name = text
@@ -146,7 +146,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return (text.isEmpty ? "workload" : text) + "-" + suffix
     }
 
-    /// Returns the parsed flags, which a reload applies over the config file again. Unqualified names are resolved in `space`.
+    /// Returns the parsed flags. A reload applies them to the config file again. Unqualified names resolve in the namespace `space`.
     ///
     /// - Parameters:
     ///   - command: the arguments after `--`.

@@ -12,8 +12,7 @@ enum ExecutableDigest {
     /// timestamp, because the kernel's timestamp clock only ticks every few milliseconds.
     private static let settled = 2
 
-    /// Returns the digest of `file`, or nil if it is too large or can't be read completely. An unchanged file's digest comes from
-    /// the cache.
+    /// Returns the digest of `file`, or nil if the file is too large or can't be read completely. Uses a cached digest if there is one.
     static func digest(_ file: OpenFile, cache: String) -> [UInt8]? {
         guard file.stamp.size <= bytesMaximum else { return nil }
         let directory = cache + "/digests"

@@ -1,5 +1,5 @@
 // Opens the workload's published host ports. The launcher opens and holds the sockets, so that no client is refused while a
-// sidecar is replaced, and privileged ports work whenever the caller may bind them.
+// sidecar is replaced. Privileged ports work if the user who runs the launcher may bind them.
 
 import CLinuxShims
 import Glibc
@@ -8,8 +8,8 @@ import Primitives
 import Workloads
 
 enum PublishedSockets {
-    /// Opens a socket for each published port. Returns none for the host's gateway and HTTPS site server, which later open each
-    /// port separately so that one port in use doesn't block the others.
+    /// Opens a socket for each published port that isn't forwarded. Returns no sockets for the host's gateway and HTTPS site
+    /// server: they open each port separately later, so that one port in use doesn't block the others.
     static func open(for configuration: WorkloadConfiguration) throws(LaunchFailure) -> [Int32] {
         guard !configuration.isGateway || configuration.workload != .gateway, configuration.workload != .sites
         else { return [] }

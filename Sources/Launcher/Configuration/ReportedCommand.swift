@@ -12,8 +12,8 @@ extension Limits {
 }
 
 enum ReportedCommand {
-    /// Returns `words` unchanged if they are valid text and fit in a configuration. Otherwise returns a prefix plus an extra word
-    /// with the hash of all arguments, so that different commands are reported differently.
+    /// Returns `words` unchanged if they are valid text and total at most `Limits.toldCommandBytesMaximum` bytes. Otherwise
+    /// returns a prefix plus a word with the hash of all arguments, so that different commands are reported differently.
     static func of(_ words: [SystemText]) -> [String] {
         let size = words.reduce(0) { $0 + $1.bytes.count + 1 }
         let texts = words.compactMap(\.text)

@@ -39,7 +39,8 @@ enum SystemNode {
         return Directories.paths(for: account)
     }
 
-    /// Whether root has enabled the system-wide node. The proof is a non-root directory inside one that only root can write to.
+    /// Whether root has enabled the system-wide node: its directory belongs to a non-root user, and only root can write to the
+    /// system's runtime directory.
     private static var isEnabled: Bool {
         var above = stat()
         var directory = stat()

@@ -1,4 +1,4 @@
-// The workload's environment: a byte-for-byte copy of the caller's, except for variables that must differ inside the sandbox.
+// The workload's environment: a byte-for-byte copy of the launcher's, except for variables that must differ inside the sandbox.
 
 import Workloads
 

@@ -40,7 +40,7 @@ struct ImageChanges {
         MeshPaths.imageVolume(at: target, in: directory)
     }
 
-    /// Creates a placeholder for a launch plan that is inspected but not run.
+    /// Creates a value with a dummy directory, for a launch plan that is inspected but not run.
     init(planned paths: MeshPaths) {
         images = paths.imagesDirectory
         directory = paths.imageChangesDirectory + "/none"
@@ -54,7 +54,7 @@ struct ImageChanges {
         directory = "\(paths.imageChangesDirectory)/run/\(instance.bytes.prefix(8).hex)"
     }
 
-    /// The changes of another program of the same launch, which are removed with the first program's.
+    /// Describes the changes of another program of the same launch. They are removed together with the first program's changes.
     init(of program: String, beside first: ImageChanges) {
         self.init(
             directory: "\(first.directory)/programs/\(program)", isKept: first.isKept, images: first.images)
@@ -225,7 +225,7 @@ struct ImageChanges {
 
     /// Deletes obsolete changes, both of this launch and of launches that were killed.
     ///
-    /// - Parameter namespace: the outer user namespace (A), or nil if it hasn't been created.
+    /// - Parameter namespace: a descriptor of the workload's outer user namespace, or nil if it hasn't been created.
     func removeObsolete(in namespace: Int32?) {
         var over = isKept ? [] : [directory]
         if isKept {

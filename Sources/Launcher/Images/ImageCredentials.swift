@@ -1,4 +1,4 @@
-// The user, groups and capabilities with which an image's programs start, in the inner user namespace (B).
+// The user, groups and capabilities with which an image's programs start, in the workload's inner user namespace.
 
 import CLinuxShims
 import Glibc
@@ -14,7 +14,7 @@ struct ImageCredentials {
     /// Supplementary groups; nil to keep the launcher's.
     let groups: [UInt32]?
 
-    /// Drops capabilities and switches to the image's user. The caller must be a fully privileged root in the user namespace.
+    /// Drops capabilities and switches to the image's user. This process must be a fully privileged root in the user namespace.
     ///
     /// - Parameter streams: the program's standard streams. Pipes are chowned to its user, because some programs reopen /dev/stdout.
     func apply(streams: [Int32]) throws(LaunchFailure) {

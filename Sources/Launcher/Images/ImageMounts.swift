@@ -45,7 +45,7 @@ struct ImageMounts {
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
-            // Resolve symlinks only if no workload could have created them.
+            // Don't resolve symlinks in a nested volume's path, because a workload could have created them.
             let real: String = volume.isNested ? path : MaskPlan.resolved(path)
             try ImagePlan.rejectVolume(hidden: real, plan.masks)
             volumes[volume.target] = try cloneHostMount(
@@ -156,7 +156,8 @@ struct ImageMounts {
         for volume in image.volumes {
             guard case .kept(let directory) = volume.source else { continue }
             if volume.isScratch { try VolumeSeeding.createWorldWritable(directory) }
-            // Don't populate a nested volume from the image: it is a bind mount, and a symlink could redirect the files anywhere.
+            // Don't populate a volume that lies inside a workload-writable directory, because a symlink there could redirect the
+            // image's files anywhere.
             if !volume.isNested { try VolumeSeeding.fill(directory, from: root, at: volume.target) }
             let volumeHeld = try cloneMount(
                 directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)

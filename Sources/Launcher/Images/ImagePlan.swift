@@ -61,7 +61,8 @@ struct MountedVolume: Equatable {
     let isReadOnly: Bool
     /// Whether this is a mesh-managed directory that starts empty and is writable by all users.
     var isScratch = false
-    /// Whether the source lies inside a directory that a workload can write to. Its path was checked, and has no links.
+    /// Whether the source lies inside a directory that a workload can write to. The path was resolved and checked, so symlinks in
+    /// it must not be followed later.
     var isNested: Bool = false
     /// Whether later mounts on the host propagate into the volume.
     var followsHost: Bool = false

@@ -17,8 +17,8 @@ struct ImagePreparation {
     let keepsChanges: Bool
     /// Whether this is a dry run, which creates no files and pulls no image.
     let isDry: Bool
-    /// Identifies the workload's version: a previous launch's scratch directories are reused while it is unchanged. Nil if there
-    /// are none.
+    /// Identifies the workload's version. A previous launch's scratch directories are reused while the version is unchanged. Nil
+    /// if the workload has no scratch directories.
     var scratchBase: String?
     /// In a workload of several programs: this program's name, and the first program's changes.
     var part: (name: String, first: ImageChanges)?
@@ -120,8 +120,8 @@ struct ImagePreparation {
         return other
     }
 
-    /// Returns and locks the local image with the digest `ordered`, which comes from the deployment order. If that is nil,
-    /// matches by name alone.
+    /// Finds and locks the local image whose digest the deployment order specifies (`ordered`). If `ordered` is nil, matches by
+    /// name alone.
     private func lockedImage(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
         if let ordered, let pinned = lockedImage(name, pinned: ordered) { return pinned }
         guard let found = lockedImage(name) else { return nil }
@@ -155,7 +155,7 @@ struct ImagePreparation {
         "SSL_CERT_DIR",
     ]
 
-    /// Returns the image with a lock that keeps its files from being removed.
+    /// Returns the stored image with a lock that keeps its files from being removed, or nil if the image is missing or can't be locked.
     private func lockedImage(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
         let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
         guard let bytes = FileBytes.read(file),
@@ -284,8 +284,8 @@ struct ImagePreparation {
         guard let mount = redirection(at: target), mount.source == .image else {
             return .kept(changes.volume(at: target))
         }
-        // Leave a symlink, so that a later version of the workload finds the data even if its deployment order doesn't redirect
-        // this volume.
+        // Leave a symlink to the named volume, so that a later version of the workload finds the data even if it uses the image
+        // volume's default location.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
@@ -336,7 +336,7 @@ struct ImagePreparation {
         return path
     }
 
-    /// Returns the real path of a host directory, creating the directory if it is missing, as Docker does.
+    /// Returns the real path of a host file or directory. Except in a dry run, a missing directory is created, as Docker does.
     private func hostPath(_ path: String) throws(LaunchFailure) -> String {
         if !Directories.exists(path), !isDry {
             var parent = path.hasPrefix("/") ? "" : "."

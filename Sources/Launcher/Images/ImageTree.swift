@@ -89,7 +89,7 @@ struct ImageTree {
         case found(ExecutableImage)
         case notExecutable(String)
         case notFound
-        /// The result is unknown, because the launcher can't access some paths that the program may be able to.
+        /// The result is unknown, because the launcher can't access some of the candidate paths. The program may have access to them.
         case hidden
     }
 

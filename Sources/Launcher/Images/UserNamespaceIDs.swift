@@ -1,4 +1,4 @@
-// Implements `mesh-launch --inside-ids COMMAND …`, which runs a command as root in a user namespace that maps the caller's
+// Implements `mesh-launch --inside-ids COMMAND …`, which runs a command as root in a user namespace that maps the current user's
 // subordinate IDs. `mesh image` and `mesh volume` use it to unpack and delete files owned by those IDs. Without a command, it
 // prints the number of mapped IDs.
 

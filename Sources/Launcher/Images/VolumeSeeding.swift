@@ -1,7 +1,8 @@
 // Populates a new volume with the image's files at its mount point, preserving ownership.
 //
-// If the image has nothing there, the volume is marked *blank*, and the next image that mounts it populates it. Otherwise a
-// reader that starts first would leave a database with a directory that it can't write to.
+// If the image has nothing at that path, the volume is marked *blank*, and the next image that mounts the volume populates it.
+// Otherwise, if a workload that only reads the volume started before a database, the database would get a directory that it can't
+// write to.
 
 import CLinuxShims
 import Glibc
@@ -73,7 +74,8 @@ enum VolumeSeeding {
         return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isPristine(directory)
     }
 
-    /// Moves the contents, owner and mode of `draft` to `directory`, which isn't replaced because other programs may have mounted it.
+    /// Moves the contents, owner and mode of `draft` to `directory`. The directory itself isn't replaced, because other programs
+    /// may have mounted it.
     private static func move(_ draft: String, into directory: String) throws(LaunchFailure) {
         var status = stat()
         let what = "cannot populate the volume \(directory)"

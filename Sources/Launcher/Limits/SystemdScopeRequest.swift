@@ -19,7 +19,7 @@ struct SystemdScopeRequest {
         }
         let socket = try checked(connection ?? -1, "cannot connect to systemd at \(path)")
         defer { close(socket) }
-        // The kernel identifies the caller; D-Bus wants the user id's decimal digits encoded in hexadecimal.
+        // The kernel identifies this process to systemd. D-Bus expects the user ID's decimal digits, encoded in hexadecimal.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)
         let reader = DBusReader(socket: socket)

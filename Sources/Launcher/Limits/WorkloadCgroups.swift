@@ -34,7 +34,8 @@ final class WorkloadCgroups {
                 targets = LimitTargetResolver(isGiven: true)
             } catch { StandardStreams.printError("resource limits not applied: \(error)") }
         }
-        // Determine all targets first, because once a cgroup has been split it is no longer this process's own cgroup.
+        // Determine all targets first, because applying a limit may move this process to a child cgroup, which would change later
+        // results.
         for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
             do throws(LaunchFailure) { try group.applyLimit(controller, at: target, name) } catch {
                 StandardStreams.printError("\(controller) limit not applied: \(error)")

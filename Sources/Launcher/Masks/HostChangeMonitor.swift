@@ -5,7 +5,7 @@
 //   Three kinds of event trigger an update of all mount trees: a change to the workload's mounts, including a mount that the
 //   kernel has detached; a change in /etc or /run; and a change in a parent directory of a masked path. Each watch fires once,
 //   and is rearmed after a pause. For the last kind the pause grows while nothing relevant changes, so that a busy /tmp doesn't
-//   keep waking every init.
+//   keep waking the init process of every workload.
 
 import CLinuxShims
 import Glibc
@@ -56,7 +56,7 @@ final class HostChangeMonitor {
         names = plan.image == nil ? ResolverFileWriter(plan) : nil
     }
 
-    /// The time at which `processPendingWork` should next be called, or nil if nothing is pending.
+    /// The time at which `processPendingWork` should next be called, or nil if no update is scheduled.
     var dueAt: MonotonicTime? {
         let watches: [MonotonicTime] = [prompt, lazy].filter(\.isDue).map(\.quietUntil)
         return (watches + trees.flatMap(\.views).compactMap(\.dueAt)).min()
@@ -105,7 +105,8 @@ final class HostChangeMonitor {
             // Reset the pause, because more changes tend to follow, as when a directory is deleted and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
         }
-        // An update scans all of /run. Pause at least as long as it took, so that half of the time is left for opens blocked by `gate`.
+        // An update scans all of /run. Pause at least as long as the update took, to leave half of the time for answering the
+        // program's open(2) calls that `gate` has blocked.
         let end = MonotonicTime.current()
         prompt.quietUntil = end + max(prompt.pause, end - now)
     }

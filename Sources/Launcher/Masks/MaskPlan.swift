@@ -32,7 +32,7 @@ package struct MaskPlan: Equatable, Sendable {
     var places: Set<String> = []
     /// The real paths of /run and /var/run, for which the workload gets a private, filtered view.
     var runDirectories: [String] = []
-    /// The login session's runtime directories, which are created empty under a mask because programs expect them to exist.
+    /// The login session's runtime directories. The workload sees them as empty directories, because programs expect them to exist.
     var sessionDirectories: [String] = []
 
     /// Computes the masks and bind mounts from the paths that currently exist.

@@ -76,7 +76,8 @@ extension MaskPlan {
     /// Returns `path` with symlinks resolved in as much of it as exists.
     static func resolved(_ path: String) -> String { realPathAndKind(path)?.path ?? resolvingParents(path) }
 
-    /// Returns `path` with symlinks resolved in all but the last component, which may be a symlink or missing.
+    /// Returns `path` with symlinks resolved in all but the last component, which may be a symlink or missing. A relative path is
+    /// returned unchanged.
     static func resolvingParents(_ path: String) -> String {
         guard path.hasPrefix("/"), let name = path.split(separator: "/").last else { return path }
         let parent: String = resolved(Directory.parent(of: String(path[..<name.endIndex])))

@@ -49,7 +49,8 @@ final class MaskedTree {
         !pendingMasks.isEmpty || !pendingBinds.isEmpty || views.contains(where: \.hasPendingMounts)
     }
 
-    /// Attaches the initial mounts, and takes ownership of the descriptor `root`. The caller must be in the workload's mount namespace.
+    /// Attaches the initial mounts, and takes ownership of the descriptor `root`. This process must be in the workload's mount
+    /// namespace.
     func start(at root: Int32) throws(LaunchFailure) {
         self.root = root
         namespace = try ProgramNamespace.openCurrent("mnt")
@@ -183,7 +184,8 @@ final class MaskedTree {
             close(former)
         }
         let place: Int32 = open(path)
-        // Skip the mount if the host has deleted the file in the meantime, or if the workload can't reach it either.
+        // Skip the mount if the host has deleted the file in the meantime, or if the path can't be opened. The workload can't
+        // reach such a path either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
         try checked(place, "cannot open \(path)")
         defer { close(place) }

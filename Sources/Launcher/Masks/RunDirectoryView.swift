@@ -34,7 +34,7 @@ final class RunDirectoryView {
     private let access: MaskedTree.Access
     private let gate: RunOpenInterceptor
     private var isGated: Bool = false
-    /// A tmpfs that always covers the host's directory, so that it stays hidden while a hard-linked view is replaced.
+    /// A tmpfs that always covers the host's /run, so that the host's entries stay hidden while the view above it is replaced.
     private var base: Int32 = -1
     /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     private var store: RunViewStore?
@@ -43,7 +43,7 @@ final class RunDirectoryView {
     /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
     /// host's unmount.
     private var hostMounts: [SystemText: UInt64] = [:]
-    /// The names of the workload's new files that were replaced by another process's file, keyed by inode number.
+    /// The names of the workload's new files that another process's file has replaced, keyed by inode number.
     private var displaced: [UInt64: SystemText] = [:]
     /// When to repair the view after a process on the host has started deleting it. The delay lets the deletion finish.
     private var repairAt: MonotonicTime?
@@ -124,7 +124,7 @@ final class RunDirectoryView {
         }
     }
 
-    /// Decides whether to allow an open, and links the file into the host's /run if it is new in this view.
+    /// Decides whether to allow the workload's open(2), and links a file that is new in this view into the host's /run.
     ///
     /// - Returns: false if another process's file has taken the name.
     func allowsOpen(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
@@ -154,7 +154,7 @@ final class RunDirectoryView {
         return false
     }
 
-    /// Reports a new name that the workload has given to another process's file.
+    /// Warns if the workload has given a new name to another process's file.
     private func reportRenames(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64]) {
         let foreign = Set(inodes.filter { gate.writes[$0] == nil })
         for (name, inode) in views
@@ -176,7 +176,7 @@ final class RunDirectoryView {
         )
     }
 
-    /// Returns whether a host directory is missing from the view. The workload can't delete mount points, so the host did.
+    /// Returns whether a host directory has vanished from the view. A host process deleted it: the workload can't delete mount points.
     private func hasLostDirectory(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64], host: Int32)
         -> Bool
     {
@@ -230,7 +230,7 @@ final class RunDirectoryView {
         }
         // Defer this entry if too many mounts are pending. Attaching them triggers another update, which handles the rest.
         if action == .show, isAttached, pending.count >= RunDirectoryView.pendingMaximum, !isHidden { return }
-        // A nil result means that the entry changed again. Its old record is retained, and that change triggers another update.
+        // A nil result means that the entry changed again. The old record then stays, and the new change triggers another update.
         let result: RunEntry? =
             switch action {
             case .none: current
@@ -244,7 +244,7 @@ final class RunDirectoryView {
         if let result { record(result, of: name) }
     }
 
-    /// Returns whether `name` is an SQLite journal in use. Only one that outlasts the database lock is left from a crash.
+    /// Returns whether `name` is an SQLite journal in use: its database is locked, or the journal has just changed.
     private func isLiveJournal(
         _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: UpdateContext
     ) -> Bool {
@@ -253,7 +253,7 @@ final class RunDirectoryView {
         return file.isDatabaseLocked(in: update.host) || RunFile(name.cString, in: side)?.inode != inode
     }
 
-    /// Delays or bind-mounts a host file that the workload hasn't modified, as `RunLinkCounts` advises.
+    /// Delays or bind-mounts a host file if a hard link would break a lock that is based on its link count (`RunLinkCounts`).
     ///
     /// - Returns: false if the entry should be reconciled as usual.
     private func handleLinkCountLock(
@@ -297,7 +297,7 @@ final class RunDirectoryView {
             modified: file.modified, changed: file.changed, viewModified: update.viewModified,
             ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
         if removal.isFollowedByWrite { return true }
-        // Keep a file that another process has locked, because a waiter still finds the name and treats the lock as valid.
+        // Keep a file that another process has locked, because waiting processes still find it and treat the lock as valid.
         guard current.view == nil || RunFile(word, in: directory).map(isBeingOpened) == true,
             file.lockHolder(word, in: update.host) == .other
         else { return false }
@@ -349,7 +349,7 @@ final class RunDirectoryView {
         guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
             return RunFile(word, in: host) == nil ? RunEntry() : nil
         }
-        // Keep the file if another process has opened it since the deletion: without a view, that would be a new file.
+        // Keep the file if another process has opened it since the deletion. In a shared /run, it would have created a new file.
         var isInUse: Bool = file.hasOtherWriter(word, in: host)
         let isRemoved: Bool =
             !isInUse
@@ -436,12 +436,12 @@ final class RunDirectoryView {
         }
     }
 
-    /// Adds an entry that can't be hard-linked to the view, as a copied symlink, a bind mount or a placeholder.
+    /// Adds an entry that can't be hard-linked to the view: a copied symlink, a bind mount, or an empty stand-in for a hidden entry.
     private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
         let word: [CChar] = name.cString
         let kind: mode_t = mode & S_IFMT
         if kind == S_IFLNK { return RunDirectory.copyLink(word, from: host, to: directory) }
-        // Keep the existing placeholder of a hidden entry, along with any socket that is mounted there.
+        // Keep the existing stand-in for a hidden entry, along with any socket that is mounted there.
         if isHidden, RunFile(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
         if kind == S_IFDIR {

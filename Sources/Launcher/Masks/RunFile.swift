@@ -1,4 +1,5 @@
-// The file status of an entry in /run, and operations on entries that never destroy another process's newer entry.
+// The file status of an entry in /run, and operations that delete or replace an entry while guarding against concurrent changes
+// by other processes.
 
 import CLinuxShims
 import Glibc
@@ -38,7 +39,7 @@ struct RunFile {
 
     enum LockHolder { case nobody, workload, other }
 
-    /// Returns who holds a lock on this file. Must be called in init, whose /proc lists the workload's processes.
+    /// Returns who holds a lock on this file. Must be called in the init process, because its /proc lists the workload's processes.
     func lockHolder(_ name: [CChar], in directory: Int32) -> LockHolder {
         guard isRegular, mesh_is_entry_locked(directory, name) != 0 else { return .nobody }
         // Search the workload's fdinfo files, because /proc/locks omits a lock whose creator has exited, as after `flock 9` in a
@@ -112,15 +113,15 @@ struct RunStaging {
 
     enum Outcome {
         case linked
-        /// The name now has a different inode than expected, and was left unchanged.
+        /// The name has a different inode than expected, or has just disappeared. Nothing was linked.
         case taken
         /// The entry can't be linked, for example because it is a directory or a mount point.
         case impossible
     }
 
-    /// Hard-links `name` from `source` into `target`, where it must be missing or have the expected inode.
+    /// Hard-links `name` from `source` into `target`. In `target`, the name must be missing or have the expected inode.
     ///
-    /// - Parameter isBeingOpened: whether the replaced entry is being opened. If so, it isn't moved to the staging path, where
+    /// - Parameter isBeingOpened: whether the entry to replace is being opened. If so, it isn't moved to the staging path, where
     ///   its open would bypass `RunOpenInterceptor`.
     func link(
         _ name: [CChar], from source: Int32, to target: Int32, expecting inode: UInt64?,

@@ -17,7 +17,8 @@ struct RunLinkCounts {
     /// The names that are bind-mounted instead of hard-linked, to preserve their link count.
     var mounted: Set<SystemText> = []
 
-    /// How long to wait before linking a new file. A rename by another workload also gives a file two names, but for less than this.
+    /// How long to wait before linking a new file. The delay outlasts the moment in which another workload's rename gives a file
+    /// two names.
     private static let delay: MonotonicTime.Duration = .milliseconds(5)
 
     var dueAt: MonotonicTime? { waiting.values.min() }

@@ -1,10 +1,11 @@
-// Blocks each open of a file directly in a workload's /run until the host's /run has the same file under that name.
+// Blocks each open(2) of a file directly in a workload's /run until the host's /run has the same file under that name.
 //
 // Theory of operation
 //
-//   A program creates files in its private view (`RunDirectoryView`), so two programs can create different files with the same name. The
-//   kernel asks init for permission before completing an open there, and init then links the file into the host's /run. The link
-//   is atomic, so exactly one file gets the name. Opening any other file fails before its program can lock or write it.
+//   A program creates files in its private view (`RunDirectoryView`), so two programs can create different files with the same
+//   name. The kernel asks init for permission before completing an open there, and init then links the file into the host's
+//   /run. The link is atomic, so exactly one file gets the name. Opening any other file fails before its program can lock or
+//   write it.
 //
 //   The same events identify which writes came from the workload.
 //
@@ -27,8 +28,8 @@ final class RunOpenInterceptor {
 
     init(_ descriptor: Int32) { self.descriptor = descriptor }
 
-    /// Returns a descriptor for file events, or -1 if the workload can't write to /run or the kernel refuses. Must be called
-    /// before entering a user namespace.
+    /// Returns a descriptor for file events. Returns -1 if the launcher isn't root, the workload doesn't see the host's /run, or
+    /// the kernel refuses. Must be called before entering a user namespace.
     static func makeDescriptor(for plan: LaunchPlan) -> Int32 {
         let images: [ImagePlan?] = [plan.image] + plan.parts.map(\.image)
         let seesRun: Bool = images.contains { image in

@@ -23,7 +23,8 @@ final class RunViewStore {
     private let lock: Int32
     private var marks: [String] = []
 
-    /// Creates the directory, and locks it for the lifetime of this object. Returns nil if this user can't write to /run.
+    /// Creates the directory, and locks it for the lifetime of this object. Returns nil on failure, as when this user can't write
+    /// to /run.
     init?(_ name: String, mode: mode_t) {
         mkdir(RunViewStore.path, 0o700)
         guard Directory.isPrivate(RunViewStore.path), let gate = RunViewStore.lock(RunViewStore.path, LOCK_SH)
@@ -55,7 +56,7 @@ final class RunViewStore {
         }
     }
 
-    /// Renames the `run` directory and back, so that it is the newest entry on a file system that lists the oldest first.
+    /// Renames the `run` directory away and back, so that it is listed last on a file system that lists the oldest entry first.
     private func makeEntriesNewest() {
         let other: String = top + "/renewed"
         if rename(entriesPath, other) == 0 { rename(other, entriesPath) }
@@ -73,7 +74,8 @@ final class RunViewStore {
 
     static func prefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
 
-    /// Deletes the views left by killed launches. The mounts inside a view don't exist in the caller's mount namespace.
+    /// Deletes the views left by killed launches. This doesn't reach the host directories that were mounted inside a view,
+    /// because those mounts don't exist in this process's mount namespace.
     static func removeAbandoned() {
         // Skip the cleanup while another launch is creating a view, which isn't locked yet. A later launch cleans up instead.
         guard Directory.isPrivate(path), let gate = lock(path, LOCK_EX | LOCK_NB) else { return }
@@ -87,7 +89,7 @@ final class RunViewStore {
     }
 
     private static func removeUnlocked(prefix: String) {
-        // Release 0.4 stages its links next to the view's directory, under a name with this suffix.
+        // Release 0.4 creates temporary hard links next to the view's directory, under a name with this suffix.
         let suffix: String = ".new"
         for name in FileBytes.names(in: path) where name.hasPrefix(prefix) && !name.hasSuffix(suffix) {
             guard !FileBytes.isLocked("\(path)/\(name)") else { continue }

@@ -1,8 +1,8 @@
 // An SSH or GPG agent of the user's login session, whose socket is in a masked directory.
 //
-// A one-off command can use the agents, just as it can use the user's files. A workload that others can call can't, because it
-// could let an intruder use unlocked keys. Instead it sees a placeholder socket for each agent. When a program connects to the
-// placeholder, init prints the flag that grants access.
+// A one-off command can use the agents, just as it can use the user's files. A workload with a name or a published port can't by
+// default, because an intruder could then use unlocked keys. That workload sees a dummy socket in place of each agent. When a
+// program connects to the dummy socket, init prints the flag that grants access.
 
 import Glibc
 import Identity
@@ -48,14 +48,14 @@ extension MaskPlan {
     }
 }
 
-/// The placeholder sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
+/// The dummy sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
 struct AgentPlaceholders {
     /// The hidden agents, keyed by listening socket, each with a descriptor of the socket's directory.
     private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 
     var listeners: [Int32] { Array(waiting.keys) }
 
-    /// Creates the placeholder sockets. Must be called after the masks are mounted.
+    /// Creates the dummy sockets. Must be called after the masks are mounted.
     init(_ agents: [SessionAgent] = []) {
         for agent in agents {
             // Create the socket's parent directories with mode 0700, because gpg rejects a directory that others can enter.
@@ -74,7 +74,7 @@ struct AgentPlaceholders {
         }
     }
 
-    /// Prints a hint after a program has connected to `listener`, and deletes that placeholder so that the program can start its
+    /// Prints a hint after a program has connected to `listener`, and deletes that dummy socket so that the program can start its
     /// own agent.
     mutating func handleConnection(_ listener: Int32) {
         guard let (agent, directory) = waiting.removeValue(forKey: listener) else { return }

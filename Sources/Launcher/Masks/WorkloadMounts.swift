@@ -7,7 +7,7 @@ final class WorkloadMounts {
     let plan: LaunchPlan
     /// Whether /sys lists the workload's network devices instead of the host's.
     let hasOwnDevices: Bool
-    /// The mount namespace of each program that has an image of its own, in the order of the plan's parts.
+    /// The mount namespace of each additional program that has its own image, in the order of `LaunchPlan.parts`.
     private(set) var parts: [Int32] = []
 
     private let outer: Int32

@@ -37,7 +37,7 @@ package struct IDMappingPlan: Equatable, Sendable {
     /// The user ID map of the inner namespace (B). Its `outside` values are IDs in the outer namespace (A).
     package var innerUsers: [Extent]
     package var innerGroups: [Extent]
-    /// Whether the workload keeps the caller's IDs, and so has no capabilities and can't gain privileges.
+    /// Whether the workload keeps the IDs of the user who launched it, and so has no capabilities and can't gain privileges.
     package var isKept: Bool
 
     package static func keepingCallerIDs(user: UInt32, group: UInt32) -> IDMappingPlan {
@@ -119,8 +119,8 @@ package struct SubordinateRange: Equatable, Sendable {
         self.count = count
     }
 
-    /// Returns the ranges of the user with the given name or ID: at most four, which is what an ID map can hold besides the
-    /// user's own ID.
+    /// Returns the ranges of the user with the given name or ID. At most four are returned, so that an ID map with the user's own
+    /// ID has at most five lines.
     package static func parse(_ text: String, name: String, userID: UInt32) -> [SubordinateRange] {
         let owners = [name, String(userID)]
         let lines = text.split(separator: "\n").compactMap { line -> SubordinateRange? in

@@ -4,7 +4,7 @@ import Glibc
 import SystemIO
 
 extension IDMappingPlan {
-    /// Writes the ID maps of the outer user namespace (A), which `process` is in. The caller must be in the parent namespace.
+    /// Writes the ID maps of the outer user namespace (A), which `process` is in. The calling process must be in the parent namespace.
     func writeOuterMaps(_ process: pid_t) throws(LaunchFailure) {
         switch writer {
         case .anybody, .launcher:
@@ -18,7 +18,8 @@ extension IDMappingPlan {
         }
     }
 
-    /// Writes the ID maps of the inner user namespace (B). The caller must be in the outer namespace (A), with its capabilities.
+    /// Writes the ID maps of the inner user namespace (B). The calling process must be in the outer namespace (A), with its
+    /// capabilities.
     func writeInnerMaps(_ process: pid_t) throws(LaunchFailure) {
         try IDMappingPlan.set("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
         try IDMappingPlan.set("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(innerGroups))

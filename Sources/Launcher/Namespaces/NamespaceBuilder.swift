@@ -23,7 +23,7 @@ struct NamespaceBuilder {
     /// Init's end of its socket to the launcher.
     let initChannel: Int32
     let startPipe: Int32
-    /// The launcher's ends of its channels. The builder closes them, because no other process may hold them.
+    /// The launcher's own descriptors, which the builder inherits. The builder closes them, because no other process may hold them.
     let launcherDescriptors: [Int32]
 
     func run() -> Never {

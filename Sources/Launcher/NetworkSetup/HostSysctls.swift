@@ -20,7 +20,7 @@ struct HostSysctls {
         "ipv4/tcp_slow_start_after_idle", "ipv4/tcp_abort_on_overflow", reuse, waitingMaximum,
     ]
 
-    /// Reads the settings of the caller's network namespace.
+    /// Reads the sysctls of this process's network namespace.
     static func read() -> HostSysctls {
         var settings = HostSysctls()
         for path in paths {
@@ -30,8 +30,8 @@ struct HostSysctls {
         return settings
     }
 
-    /// Returns the sysctls to apply in the workload. They are adjusted so that a program can reuse a port after a second, as it
-    /// could when it reached its peers over the host's loopback.
+    /// Returns the sysctls to apply in the workload. If the host allows TIME_WAIT reuse, even only on loopback, they are adjusted
+    /// so that the workload can also reuse its ports quickly.
     func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Setting] {
         var values = values
         // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.

@@ -90,8 +90,8 @@ package struct NetworkPlan: Equatable, Sendable {
     /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
     package var stepsOfIPv6: [NamespacedStep]
 
-    /// The local routes for the addresses that represent outside clients to an IPv6-only listener. Each may fail, as eth0's does
-    /// with slirp.
+    /// The local routes for the substitute addresses under which outside clients appear to an IPv6-only listener. Adding them may
+    /// fail; with slirp, the route on eth0 does.
     package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
@@ -117,9 +117,8 @@ package struct NetworkPlan: Equatable, Sendable {
             steps += NetworkPlan.tap(besideVeth: datapath == .veth, source, gateway)
         }
         if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
-        // Add the local routes last, because their source address must already exist. Without a source, a program's datagrams to
-        // a peer's address in the local half of the range would come from that same address, instead of the one that the peer
-        // sent to.
+        // Add the local routes last, because their source address must already exist. Without an explicit source, a datagram to
+        // an address in these routes would come from that same address. The peer expects it from the workload's address.
         var locals = [
             AddressPrefix(IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: own.ranges.own.first)), 16)
         ]
@@ -249,7 +248,8 @@ package struct NetworkPlan: Equatable, Sendable {
         case .workload:
             return common + [
                 Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
-                // Disable ICMP rate limits, because the sidecar locates a UDP listener from the ICMP errors of the other routes.
+                // Disable ICMP rate limits, because the sidecar finds a program's UDP listener by trying addresses, and needs the
+                // ICMP errors from those that have none.
                 Setting(path: "net/ipv4/icmp_ratemask", value: "0", isOptional: true),
                 Setting(path: "net/ipv6/icmp/ratelimit", value: "0", isOptional: true),
                 // Without this, a server that reloads using SO_REUSEPORT, as Caddy does, would reset the connections queued on

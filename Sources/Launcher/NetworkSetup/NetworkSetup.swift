@@ -3,8 +3,8 @@
 import SystemIO
 import Workloads
 
-/// The kernel operations that network setup needs. `enterNewNamespace` moves the process into a new network namespace, to which later
-/// calls, such as setting sysctls and creating the TAP, apply.
+/// The kernel operations that network setup needs. `enterNewNamespace` moves the process into a new network namespace. Later
+/// calls, such as setting sysctls and creating the TAP, apply to that namespace.
 protocol NetworkMaker {
     mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) throws(LaunchFailure)
     /// Writes a sysctl. Returns false if it is optional and couldn't be set.

@@ -11,7 +11,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
     package var v6: IPAddress?
     package var ranges = LaunchRanges()
 
-    /// The placeholder for a dry run before there is a domain.
+    /// The value that a dry run uses if no trust domain exists yet.
     package static let unknown = WorkloadAddresses(v4: 0, v6: nil)
 
     package init(v4: UInt32, v6: IPAddress?) {
@@ -97,7 +97,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
 }
 
 extension InstanceAddressInfo {
-    /// The statement that the runner passed in the environment, or nil unless it gives this instance its own address.
+    /// The address information that the runner passed in the environment, or nil if this instance has no address of its own.
     static var fromEnvironment: InstanceAddressInfo? {
         Directories.environment(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
     }

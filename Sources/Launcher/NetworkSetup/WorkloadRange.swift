@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 enum WorkloadRange {
-    /// Returns the workload's virtual IP ranges. The choice is stored if `keeps` is true, which it isn't in a dry run.
+    /// Returns the workload's virtual IP ranges. If `keeps` is true (false in a dry run), the choice is stored for a named workload.
     static func choose(
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, keeps: Bool
     ) throws(LaunchFailure) -> LaunchRanges {
@@ -15,8 +15,8 @@ enum WorkloadRange {
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
         var choice = RangeChoice(configuration)
-        // Check for existing records before reading the range file, because a concurrent launch writes that file first and its
-        // records later.
+        // Check for the workload's records and state data before reading the range file, because a concurrent launch writes the
+        // range file first and those directories later.
         choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
             where: Directories.exists)
         choice.kept = FileBytes.text(file).flatMap {
@@ -41,7 +41,8 @@ enum WorkloadRange {
         }
         // Errors are ignored, so that a full disk doesn't prevent a launch.
         try? Directory.makeDurably(directory)
-        // Without this file, the workload's records would make a later launch assume that an earlier release created it.
+        // Without the range file, a later launch would see the workload's records and assume that an earlier release created the
+        // workload.
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))
         return ranges
     }
