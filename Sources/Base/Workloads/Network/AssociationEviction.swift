@@ -8,9 +8,10 @@ package struct AssociationEviction: Sendable {
 
     package init() {}
 
-    /// Returns about an eighth of the associations at most, choosing those that have been idle longest.
+    /// Returns up to about an eighth of the associations, choosing those that have been idle longest.
     ///
-    /// - Parameter all: each association with its last use. After an attempt that finds too few, it isn't evaluated for a short time.
+    /// - Parameter all: each association with the time of its last use. After a call that finds too few idle associations,
+    ///   calls in the next 20 ms return none without evaluating this argument.
     package mutating func selectVictims<Key>(
         among all: @autoclosure () -> [(Key, MonotonicTime)], at now: MonotonicTime
     ) -> [Key] {

@@ -27,7 +27,7 @@ package struct HostRoutes: Sendable {
         table.split(separator: "\n").map { $0.split(whereSeparator: \.isWhitespace) }
     }
 
-    /// Returns a warning if the host has IPv6, but lacks the IPv4 route that an `egress` entry needs.
+    /// Returns a warning if the host has a global IPv6 address, but lacks the IPv4 route that an `egress` entry needs.
     package func warning(for egress: [WorkloadConfiguration.Egress]) -> ConfigurationError? {
         // Treat a /1 route as a default route, because VPNs replace the default route with its two halves.
         guard hasGlobalIPv6, !networks.contains(where: { $0.length <= 1 }) else { return nil }

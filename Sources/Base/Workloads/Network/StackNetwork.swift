@@ -5,8 +5,8 @@ package enum StackNetwork {
     package static let transmissionUnit = 16_384
 }
 
-/// The class of an egress destination address. Egress to `never` is refused regardless of the allowlist, and egress to `inward`
-/// is refused unless the configuration lists the address itself.
+/// The class of an egress destination address. Addresses of the class `never` are refused regardless of the allowlist. Those of
+/// the class `inward` are refused unless the configuration lists them explicitly.
 package enum AddressReach: Hashable, Sendable {
     /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses, which through libslirp could reach the host itself or
     /// belong to the mesh.

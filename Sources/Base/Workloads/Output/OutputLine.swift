@@ -53,8 +53,8 @@ package struct OutputLine: Equatable, Sendable {
 }
 
 extension MeshPaths {
-    /// Returns a workload's log directory. It has one subdirectory per concurrent instance (`0`, `1`, …), which that instance's
-    /// successors continue to use.
+    /// Returns a workload's log directory. The directory has one subdirectory per concurrent instance (`0`, `1`, …). An instance
+    /// that replaces another reuses that subdirectory.
     package func outputDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }

@@ -1,8 +1,8 @@
 // A workload's claim to a host port or a site's address. Claims decide which workload owns each of them.
 //
-// Each deployment order records since when its workload has claimed each port and address, and every host gives it to the older
-// claim. The order stores a claim as a hash, so that hosts that may not read the rest of the order can still look it up. Orders
-// of earlier releases have no times, and count as the oldest.
+// Each deployment order records when its workload first claimed each port and address. In a conflict, every host prefers the
+// older claim. The order stores a claim as a hash, so that hosts that may not read the rest of the order can still look it up.
+// Orders of earlier releases have no times, and count as the oldest.
 
 import Identity
 import Primitives

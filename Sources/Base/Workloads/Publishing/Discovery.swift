@@ -104,6 +104,6 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 /// The workload's network interface, which connects it to the mesh.
 package enum WorkloadInterface {
     package static let name = "eth0"
-    /// The candidate interface indexes on `veth`, of which the first free one is used. No other interface has the last one.
+    /// The candidate interface indexes on the `veth` datapath. The first free one is used.
     package static let indexes: [Int32] = [10, 1_000]
 }

@@ -26,8 +26,8 @@ extension WorkloadConfiguration {
         accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
     }
 
-    /// The ports that gateways may call in addition to the automatically detected ones. So a program that listens only on
-    /// 127.0.0.1 is reachable through its published port, as it is without a gateway.
+    /// The ports that gateways may call in addition to the automatically detected ones. With these ports, a program that listens
+    /// only on 127.0.0.1 is reachable through its published port, as it is without a gateway.
     package var gatewayPorts: [ServicePort] {
         guard servesDetectedPorts, let index = gatewayAcceptIndex else { return [] }
         return accepts[index].ports.map { ServicePort($0, .tcp) }

@@ -73,8 +73,8 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Allows `opener`, the workload that opens this one's published ports, to call their target ports. Other callers' access is
-    /// unchanged. Uses only config keys that earlier releases know.
+    /// Allows `opener`, the workload that opens this workload's published ports, to call their target ports. Uses only config
+    /// keys that earlier releases know.
     package mutating func allowCalls(_ opener: WorkloadName, for published: [Publication]) {
         let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
         if serves.isEmpty {

@@ -50,7 +50,7 @@ package enum IngressRoute: CaseIterable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Whether the clients of this published port are the workload's own program or user.
+    /// Returns whether the clients of this published port are the workload's own program or user, rather than outside clients.
     package func hasOwnClients(at line: Publication) -> Bool {
         isBeside || line.isForwarded && line.address?.isLoopback == true
     }

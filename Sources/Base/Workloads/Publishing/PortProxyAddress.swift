@@ -1,7 +1,7 @@
 import Identity
 import Primitives
 
-/// The address at which outside clients reach the workload. It is a second address of eth0, which distinguishes the workload's
+/// The address at which outside clients reach the workload. Using this second address of eth0 distinguishes the workload's
 /// replies from its own calls.
 package enum PortProxyAddress {
     /// The IPv4 address, 169.254.77.2.

@@ -40,7 +40,7 @@ package struct PortTarget: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the workload and port that a published port is forwarded to, or nil if that is this workload itself.
+    /// Returns the workload and port that a published port is forwarded to, or nil if the port isn't forwarded to another workload.
     package func forwardingTarget(of publication: Publication) -> PortTarget? {
         let port = ServicePort(publication.target, publication.port.protocol)
         if let callee = publication.callee {

@@ -1,4 +1,4 @@
-// The settings for autoscaling a workload by its instances' usage: `instances: {least: 2, most: 10, processor: 70%}`. Performs no I/O.
+// The settings for autoscaling a workload by its instances' usage: `instances: {min: 2, max: 10, cpu: 70%}`. Performs no I/O.
 
 import Primitives
 
@@ -36,7 +36,7 @@ extension Limits {
 extension AutoscalingRange {
     private static let fix = "write {min: 2, max: 10, cpu: 70%}"
 
-    /// Parses one value of the key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m`, `down=never`.
+    /// Parses one setting of the `instances` key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m` or `down=never`.
     package mutating func read(_ name: String, _ text: String) throws(ConfigurationError) {
         switch name.lowercased() {
         case "least", "min", "minimum": least = try AutoscalingRange.count(text)
@@ -116,7 +116,7 @@ extension Limits {
 }
 
 extension PlacementSettings {
-    /// The error in the range's settings; nil if they are consistent.
+    /// The error in the autoscaling settings; nil if they are consistent, or if the workload isn't autoscaled.
     package var autoscalingError: ConfigurationError? {
         guard let range else { return nil }
         if range.most < range.least {

@@ -42,7 +42,7 @@ extension AvailabilityBudget {
         return isShare ? .share(number) : .number(number)
     }
 
-    /// Parses one value of the key: `2` alone, or `least=2`, `missing=1`, `group=NAME`.
+    /// Parses one value of the `available` key: `2` alone, `least=2`, `missing=1`, `group=NAME`, or `none`, which clears `budget`.
     package static func read(
         _ text: String, into budget: inout AvailabilityBudget?
     ) throws(ConfigurationError) {

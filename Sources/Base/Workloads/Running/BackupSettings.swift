@@ -28,7 +28,8 @@ package struct BackupSettings: Hashable, Sendable {
 
     private static let fix = "write {to: /mnt/backups/shop, at: \"0 3 * * *\", keep: 7}"
 
-    /// Parses one value of the key: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, or a variable.
+    /// Parses one value of the `backup` key: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, an `AWS_` or `B2_`
+    /// variable, or `none`, which clears `settings`.
     package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
     {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(

@@ -11,7 +11,8 @@ package struct ProjectIdentity: Hashable, Sendable {
     package var name: String
     /// The project name with which the compose files are read. The names of volumes and networks depend on it.
     package var writtenName: String
-    /// Whether the project was created by a release that followed symbolic links in its path. Its paths keep that interpretation.
+    /// Whether the project was created by a release that resolved symbolic links in the project's path. If so, links are still
+    /// resolved.
     package var followsLinks: Bool
 
     package init(namespace: String, name: String, writtenName: String, followsLinks: Bool) {

@@ -12,7 +12,7 @@ package struct CronExpression: Hashable, Sendable {
     /// Whether both the day of the month and the day of the week are restricted, in which case a match of either is enough.
     fileprivate var isEitherDay = false
 
-    /// Whether the line matches every hour, and so follows elapsed time instead of the time of day.
+    /// Whether the expression matches every hour. Such a schedule follows elapsed time instead of the time of day.
     var isHourly: Bool { hours == CronField.hour.allValuesMask }
 
     func includes(hour: Int64, minute: Int64) -> Bool {

@@ -37,7 +37,7 @@ package struct DataSettings: Hashable, Sendable {
     /// The identity of the takeover lease, present from the first deployment order with `takesOver`. Set by `mesh`, never by a
     /// config file.
     package var leaseOrigin: LeaseOrigin?
-    /// The id of the machine that had the home host's name; 0 if unknown. No other machine of that name may create a new volume.
+    /// The machine id of the home host; 0 if unknown. Another machine that takes the same host name may not create a new volume.
     package var homeMachine: UInt64 = 0
     package var exceptions = ExcludedMounts()
     /// The maximum time for which the program is paused for a snapshot, in seconds.

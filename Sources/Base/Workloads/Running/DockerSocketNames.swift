@@ -2,7 +2,7 @@
 
 extension Volume {
     /// Returns the volume for mesh's read-only Docker API of the workload's namespace: `memory/docker.sock:/var/run/docker.sock`.
-    /// Hosts of earlier releases read that as an empty directory, and so never expose a real engine's socket in its place.
+    /// Hosts of earlier releases mount an empty directory for this volume, so they don't expose a real Docker engine's socket.
     package static func dockerSocket(at target: String) -> Volume {
         var volume = Volume(.memory(0), at: target)
         volume.sharing = dockerSocketName

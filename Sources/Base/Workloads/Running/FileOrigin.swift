@@ -1,6 +1,6 @@
 import Primitives
 
-/// The user's file from which a `EmbeddedFile` was read. A restart reads that file again.
+/// The user's file from which an `EmbeddedFile` was read. A restart reads that file again.
 package struct FileOrigin: Hashable, Sendable {
     /// The name of the program that mounts the file; empty for the workload's first program.
     package let program: String
@@ -20,7 +20,7 @@ package struct FileOrigin: Hashable, Sendable {
         self.host = host
     }
 
-    /// Returns the name of the `EmbeddedFile` that the configuration mounts at `target`.
+    /// Returns the name of the `EmbeddedFile` that the configuration mounts at `target`, or nil if no named volume is mounted there.
     package func carriedName(in configuration: WorkloadConfiguration) -> String? {
         let volumes: [Volume] = configuration.programImages.filter { $0.program == program }.flatMap(
             \.image.volumes)

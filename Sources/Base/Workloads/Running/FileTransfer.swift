@@ -1,4 +1,4 @@
-// A step of `mesh cp`, which the launcher performs inside the workload's files, so that the image needs no tar.
+// A step of `mesh cp`. The launcher performs the step in the workload's file system, so the image doesn't need to contain tar.
 
 import Primitives
 

@@ -16,7 +16,8 @@ package enum GeneratedVolume {
         "file-" + Array(SHA256.hash(Array(path.utf8)).prefix(8)).hex
     }
 
-    /// Returns the suffix of a generated directory volume's name, so that a directory with different file names is a different volume.
+    /// Returns the suffix of a generated directory volume's name. The suffix is a hash of `paths`, so directories with different
+    /// file names are different volumes.
     package static func suffix(of paths: [String]) -> String {
         "." + SHA256.hash(Array(paths.sorted().joined(separator: "\n").utf8)).prefix(4).hex
     }
@@ -62,8 +63,8 @@ extension WorkloadSpec {
         Set(Set(files.map(\.volume)).subtracting(generatedVolumes).map(qualifiedName(ofVolume:)))
     }
 
-    /// The data volumes that the config mounts but `volumes` doesn't list, so that they don't tie the workload to their host.
-    /// They are, or were, embedded in its order as frozen files.
+    /// The volumes that the config mounts, but that `volumes` doesn't list, as `NAMESPACE/NAME`. These don't pin the workload to
+    /// a host, because their files are, or were, embedded in its order (see `frozenVolumes`).
     package var volumesNotPinningHost: Set<String> {
         let stated: [String] = mounts.compactMap {
             if case .named(let name) = $0.source { name } else { nil }
@@ -77,7 +78,7 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the named volumes that the workload mounts, as `NAMESPACE/NAME`, once for each mount.
+    /// Returns the mounted named volumes that satisfy `isWanted`, as `NAMESPACE/NAME`, once for each mount.
     package func namedVolumes(where isWanted: (Volume) -> Bool = { _ in true }) -> [String] {
         images.flatMap(\.volumes).filter(isWanted).compactMap { volume in
             guard case .named(let name) = volume.source else { return nil }

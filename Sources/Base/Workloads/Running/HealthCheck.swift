@@ -114,8 +114,8 @@ extension ConfigurationGrammar {
         return HealthCheck(test: .probe(ServiceProbe(port: port, path: scheme == "http" ? path : nil)))
     }
 
-    /// Returns the scheme that is missing from a text such as `localhost:8080/health`, which a shell would try to run as a
-    /// program. Returns nil if the text looks like a command.
+    /// Returns the URL scheme that is missing from a text such as `localhost:8080/health`. Returns nil if the text looks like a
+    /// command.
     private static func missingScheme(_ text: String) -> String? {
         guard let colon = text.firstIndex(of: ":"), colon > text.startIndex, !text.contains(" ") else {
             return nil
@@ -252,7 +252,8 @@ extension ServiceProbe {
 }
 
 extension Limits {
-    /// The delay from a program's start to its first health check. While the program is starting, each delay is twice the previous one.
+    /// The delay from a program's start to its first health check. While the program is starting, the delay doubles after each
+    /// check, up to `HealthCheck.startInterval`.
     package static let firstHealthPause = MonotonicTime.Duration.milliseconds(100)
     package static let healthIntervalMinimum = MonotonicTime.Duration.milliseconds(10)
     package static let healthDurationMaximum = MonotonicTime.Duration.seconds(86_400)

@@ -1,4 +1,4 @@
-// The file with which a runner tells a launch the deadline until which its programs may run.
+// The file with which a runner tells a launcher until when the workload's programs may run.
 
 import Identity
 import Primitives
@@ -12,8 +12,8 @@ package enum LeaseFile {
     /// The interval at which the launcher reads the file.
     package static let readingDuration = MonotonicTime.Duration.milliseconds(250)
 
-    /// Encodes the deadline (as time since boot) twice, so that a reader can detect a torn write, because the file is rewritten
-    /// in place.
+    /// Encodes the deadline, as time since boot, twice. The file is rewritten in place, and the two copies let a reader detect a
+    /// torn write.
     package static func content(_ deadline: MonotonicTime) -> [UInt8] {
         let half = withUnsafeBytes(of: deadline.nanoseconds.bigEndian) { Array($0) }
         return half + half

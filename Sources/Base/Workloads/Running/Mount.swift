@@ -74,8 +74,8 @@ package struct Mount: Hashable, Sendable {
     package var isNamed: Bool { if case .named = source { true } else { false } }
     /// Whether the launcher must be told which volume backs this mount, because the config doesn't name one.
     package var isBackedByImplicitVolume: Bool { role == .data && !isNamed }
-    /// The writable bind mount that symbolic links in this mount's path must not lead out of. Nil for data mounts, which are
-    /// confined to their volume.
+    /// The directory of the enclosing writable bind mount, if there is one. Symbolic links in this mount's path must not lead out
+    /// of that directory. Nil for data mounts, which are confined to their volume.
     package var confiningDirectory: String? {
         guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
         return String(path.dropLast(subpath.count))
@@ -177,7 +177,8 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadSpec {
-    /// The volumes whose history is tracked in a lineage record. Volumes that mesh generates from secrets and configs have none.
+    /// The volumes that hold users' data, and whose history is therefore tracked. Excludes the volumes that mesh generates from
+    /// secrets and configs, unless the workload mounts them as writable.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
             GeneratedVolume.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))
@@ -191,13 +192,13 @@ extension WorkloadSpec {
         mounts.first { $0.program == other.program && $0.target == other.target }
     }
 
-    /// Returns whether `path` must exist on a host for it to run the workload. It needn't if mesh supplies the directory, as for
-    /// data, scratch and project mounts.
+    /// Returns whether `path` must exist on a host that runs the workload. Returns false if mesh supplies the directory, as for
+    /// data, scratch and archived project mounts.
     package func requiresExisting(path: String) -> Bool {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
-    /// Gives a spec that predates mount roles the roles of a later version, so that it finds data that has moved since.
+    /// Copies the mount roles of `later` into a spec that predates roles. The older spec can then find data that has been moved since.
     package mutating func inheritRoles(of later: WorkloadSpec) {
         guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in

@@ -10,8 +10,8 @@ package struct NetworkMembership: Hashable, Sendable {
     package var isNamed: Bool
     /// The names by which other services in this network look up the service.
     package var aliases: [String]
-    /// Whether the membership adds to the service's `calls` and `accepts`. Each is false if `x-mesh` sets that key, which then
-    /// gives the complete list.
+    /// Whether the membership adds to the service's `calls` and `accepts` lists. A property is false if `x-mesh` sets the key of
+    /// that name, because the key then gives the complete list.
     package var calls = true
     package var accepts = true
 

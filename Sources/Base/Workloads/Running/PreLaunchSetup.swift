@@ -1,4 +1,4 @@
-// The setup that runs before mesh-launch, in the process that then executes it.
+// The setup that a process performs before it executes `mesh-launch`.
 
 import Primitives
 
@@ -104,7 +104,8 @@ extension PreLaunchSetup.Step {
 }
 
 extension PreLaunchSetup {
-    /// The path from a systemd unit's `PIDFile=`. Stored specs record it only as their first step, which removes the file.
+    /// The path from a systemd unit's `PIDFile=`, if there is one. Stored specs have no field for the path, so it is taken from
+    /// the first step, which removes that file.
     package var pidFile: String? {
         steps.first?.words.last.flatMap { steps[0] == Step(removingPIDFile: $0) ? $0 : nil }
     }

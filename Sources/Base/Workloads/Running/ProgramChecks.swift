@@ -41,7 +41,7 @@ package struct ProgramChecks: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Whether the workload has a health check, or any of its programs has a check.
+    /// Whether the workload has a health check, or any of its programs has a health or readiness check.
     package var hasChecks: Bool {
         health != nil || programs.contains { $0.health != nil || $0.readiness != nil }
     }

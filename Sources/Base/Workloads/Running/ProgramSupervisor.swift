@@ -1,5 +1,5 @@
-// Supervises the several programs of one workload, which share its network and its sidecar. It decides which programs to start
-// and stop, and when the workload exits. It performs no I/O: the time is an argument, and the actions are returned.
+// Supervises the several programs of one workload, which share its network and its sidecar. The supervisor decides which programs
+// to start and stop, and when the workload exits. Performs no I/O: the time is an argument, and the actions are returned.
 //
 // Theory of operation
 //
@@ -17,7 +17,7 @@ import Primitives
 package struct ProgramStatus: Hashable, Sendable {
     package var name: String
     package var isRunning: Bool
-    /// Whether the program isn't running, but will be started after a delay.
+    /// Whether the program isn't running, but is waiting to be started, after a delay or after its dependencies.
     package var startsAgain: Bool
     /// The start time of the current run, in milliseconds since 1970; 0 if the program isn't running.
     package var since: UInt64

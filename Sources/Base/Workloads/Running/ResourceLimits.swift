@@ -39,7 +39,7 @@ package struct ResourceLimits: Hashable, Sendable {
         ResourceLimits.exceeded + " of \(ResourceLimits.formattedSize(memory)) of memory"
     }
 
-    /// The prefix of the `memoryLimitMessage` message. A launch prints the message last, and its runner recognizes it by this prefix.
+    /// The prefix of `memoryLimitMessage`. A launcher prints that message last, and the runner recognizes it by this prefix.
     package static let exceeded = "exceeded its limit"
 
     /// Formats a size in the largest unit that represents it exactly, such as `64 MiB`.

@@ -87,8 +87,8 @@ extension Schedule {
         return nil
     }
 
-    /// Returns the UTC times at which local clocks show the time `place`. Unless `isHourly`, a repeated time counts once, and a
-    /// skipped one maps to the clock change.
+    /// Returns the UTC times at which local clocks show the local time `place`, all in seconds since 1970. Unless `isHourly`, a
+    /// repeated local time counts once, and a skipped one maps to the clock change.
     private static func utcTimes(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
         let before = offset(place - day)
         let after = offset(place + day)
@@ -109,7 +109,7 @@ extension Schedule {
 // MARK: - Parsing and printing
 
 extension Schedule {
-    /// Parses one value of the key: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
+    /// Parses one value of a schedule's config key: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
     ///
     /// - Parameter key: the config key's name. Only `schedule` supports `overlap`.
     package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {

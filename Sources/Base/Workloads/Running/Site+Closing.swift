@@ -1,9 +1,11 @@
-// Closed sites. A site whose access control can't be enforced answers 403 to everybody, so that no broader site receives its requests.
+// Sites that deny all clients. A site whose access control can't be enforced answers every request with 403. Removing the site
+// instead would pass its requests to a site with a broader name or path.
 
 import Primitives
 
 extension Site {
-    /// A network that matches no client. Hosts of earlier releases support `from`, and so keep such a site closed too.
+    /// A network that matches no client. Hosts of earlier releases support the `from` key, so they also deny all clients of such
+    /// a site.
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
 
     /// Whether the site restricts access, by client network, password or login.

@@ -18,8 +18,8 @@ package struct Site: Hashable, Sendable {
 
     /// The site's host names, in lower case. `*.example.com` matches one label, and `*` matches every name over plain HTTP.
     package var names: [String] = []
-    /// The names written with `http://`, if other names aren't. `splitByScheme` moves them to a separate site before a deployment
-    /// order is created.
+    /// The names written with `http://`, in a site that also has HTTPS names. `splitByScheme` moves them to a separate site
+    /// before a deployment order is created.
     package var plainNames: Set<String> = []
     /// The path prefix, without a trailing slash; empty for the whole site.
     package var path = ""
@@ -91,7 +91,7 @@ package struct Site: Hashable, Sendable {
         return [secure, plain]
     }
 
-    /// Returns the workload and port that `login` names.
+    /// Returns the workload and port that `login` names, or nil if `login` is empty or malformed.
     package func loginCall(in namespace: String) -> WorkloadConfiguration.Call? {
         let parts = login.split(separator: ":").map(String.init)
         guard parts.count == 2, let port = UInt16(parts[1]), port > 0 else { return nil }
@@ -147,7 +147,7 @@ extension Site {
         ])
     }
 
-    /// Decodes a site. Returns nil if it has a key from a later version, because that key might restrict access.
+    /// Decodes a site. Returns nil if the item is invalid, or has a key from a later version, because that key might restrict access.
     package init?(_ item: CBOR) {
         guard let parts = try? CBORFields(array: item), let members = parts[1]?.asMembers else { return nil }
         try? self.init(

@@ -3,8 +3,8 @@
 extension WorkloadSpec {
     private static let appliedName = "MESH_IMAGE_APPLIED"
 
-    /// The digests of the spec's images when it was applied; a different digest counts as a change. Older runners pass them on as
-    /// an environment variable, which programs in images don't see.
+    /// The digests of the spec's images when it was applied. A different digest counts as a change. The digests are stored in an
+    /// environment variable, which older runners pass on and which programs in images don't see.
     package var images: ImageDigests {
         get {
             for name in [WorkloadSpec.appliedName, MeshPaths.orderedImageName] {

@@ -1,5 +1,5 @@
-// A spec's outline (the part that every host of a domain may read), and the salt that keeps the spec's version hash from
-// revealing the rest.
+// The outline and the salt of a spec. The outline is the part that every host of a domain may read. The salt keeps the spec's
+// version hash from revealing the other parts.
 
 import Primitives
 
@@ -46,8 +46,9 @@ extension WorkloadSpec {
         return open
     }
 
-    /// The config's last line if it is a salt; otherwise empty. Every host sees the spec's version, a hash, and without a salt
-    /// could test password guesses against it. The salt is part of the config's text, because earlier releases hash that too.
+    /// The config's last line if it is a salt; otherwise empty. Every host sees the spec's version, which is a hash. Without a
+    /// salt, a host could test password guesses against that hash. The salt is part of the config's text, because earlier
+    /// releases hash the text too.
     package var saltLine: [UInt8] {
         let start = configuration.dropLast().lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         return configuration[start...].starts(with: WorkloadSpec.saltPrefix)

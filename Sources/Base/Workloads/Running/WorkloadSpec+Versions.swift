@@ -36,8 +36,8 @@ extension WorkloadSpec {
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 
-    /// A version that is equal for all specs that a running program can switch between without a restart. `mesh` derives it from
-    /// the canonical form, and carries it over as long as changes need no restart.
+    /// A version number that stays the same across spec changes that need no restart. `mesh` derives the number from the spec's
+    /// canonical form, and copies it into later specs until a change needs a restart.
     package var launchVersion: UInt64 { statedLaunchVersion ?? version(turn: 0) }
 
     /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.

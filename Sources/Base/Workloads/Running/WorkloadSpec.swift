@@ -54,7 +54,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// and so reject the workload.
     package var paths: [String] = []
     package var hasHTTPPorts: Bool = false
-    /// `hasHTTPPorts` is encoded as this impossible path, so that hosts of earlier releases decline the workload and say why.
+    /// The impossible required path that encodes `hasHTTPPorts`. Hosts of earlier releases decline the workload because they lack
+    /// this path, and report its text as the reason.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
     /// See `WorkloadConfiguration.needsExtendedHTTPSyntax`. Like `hasHTTPPorts`, it is encoded as an impossible required path.
     package var needsWideSyntax: Bool = false
@@ -62,13 +63,13 @@ package struct WorkloadSpec: Hashable, Sendable {
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
     /// The small files, such as secrets, that are embedded in the spec and mounted as volumes.
     package var files: [EmbeddedFile] = []
-    /// The config in its canonical form, which saves the running host from starting a process to compile it; empty if that host
-    /// must compile it.
+    /// The config, compiled to its canonical form. With it, the host that runs the workload needn't start a process to compile
+    /// the config. Empty if that host must compile it.
     package var compiled: [UInt8] = []
     /// The stored value of `launchVersion`; nil in specs of earlier releases.
     package var statedLaunchVersion: UInt64?
-    /// Whether the workload uses a private address range. False if an earlier release first applied it, so that it keeps the
-    /// original range on every host. Not part of the spec's version.
+    /// Whether the workload uses a private address range. False if an earlier release first applied the workload, which then
+    /// keeps its original range on every host. Not part of the spec's version.
     package var hasPrivateAddresses = false
     /// The ports that each host's gateway opens for the workload. They are stored outside the config, and aren't part of the
     /// spec's version.
@@ -84,8 +85,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var appliedSource: AppliedSource?
     /// The origin of each image, keyed by its full name. Images that an earlier release has pulled have none.
     package var imageOrigins: [String: ImageOrigin] = [:]
-    /// The config key `init`, for programs in images. Nil for a service that an earlier release created, which keeps running
-    /// under an init.
+    /// The config key `init`, for programs in images. Nil for a service that an earlier release created; such a service keeps
+    /// running under an init process.
     package var hasInit: Bool?
     /// How instances get their addresses; nil for a plain config, and for a service that an earlier release created. Not part of
     /// the spec's version.

@@ -33,7 +33,7 @@ struct IncrementSum: Hashable, Sendable {
     var base: LocalDot
     var last: UInt64
     var total: UInt64
-    /// The counter of the last change that a removal has seen, and the total at that change; 0 if nothing was removed.
+    /// The counter of the last increment that a removal has covered, and the sum's total at that increment; 0 if nothing was removed.
     var floor: UInt64 = 0
     var floorTotal: UInt64 = 0
 
@@ -49,7 +49,7 @@ struct CausalContext {
     var own: Int
     /// Whether this replica made the change itself, in which case the context covers everything.
     var isLocal = false
-    /// For each sum that may have grown since, the part that the change had observed, keyed by the sum's first change.
+    /// The state of each sum as the change's origin had observed it, keyed by the sum's first change. The sum may have grown since.
     var resets: [LocalDot: (last: UInt64, total: UInt64)] = [:]
 
     func covers(_ dot: LocalDot) -> Bool {
@@ -115,7 +115,8 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// Returns the observed state of each of the cell's sums, which a removal of the cell must carry.
+    /// Returns the current state of each of the cell's increment sums. An operation that removes the cell carries these states,
+    /// so that other replicas keep concurrent increments.
     func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
@@ -154,7 +155,8 @@ extension Cell {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
-            // Drop the sum if it belongs to the removing replica or to this one, because its owner then begins a new sum.
+            // A fully removed sum can be dropped if it belongs to the removing replica or to this replica, because that owner
+            // then begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
             return begins ? nil : sum.fullyRemoved
         }

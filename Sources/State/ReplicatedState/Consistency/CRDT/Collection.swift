@@ -3,7 +3,7 @@ struct CellCollection<Value: CellValue>: Sendable {
     private(set) var cells: [ByteString: Cell<Value>] = [:]
     /// The number of cells that are invisible to clients.
     private(set) var hollow = 0
-    /// The number of cells that have sums of increments, or several concurrent values.
+    /// The number of cells that aren't a single plain value, because they have sums of increments or several concurrent values.
     private(set) var compound = 0
 
     var visibleCount: Int { cells.count - hollow }
@@ -42,7 +42,7 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     /// Removes from every cell the changes that the causal context covers.
     ///
-    /// - Returns: the sorted names of the affected cells if `reports` is true; otherwise an empty array.
+    /// - Returns: the sorted names of the cells that may have changed if `reports` is true; otherwise an empty array.
     mutating func removeAll(_ context: CausalContext, reports: Bool) -> [ByteString] {
         var changed: [ByteString] = []
         let old = cells
@@ -68,7 +68,8 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     var names: [ByteString] { cells.keys.sorted() }
 
-    /// Returns the observed state of every cell's sums, which a removal of the whole collection must carry.
+    /// Returns the current state of every cell's increment sums. An operation that removes the collection carries these states,
+    /// so that other replicas keep concurrent increments.
     func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
         var resets: [ObservedSum] = []
         for (_, cell) in cells {

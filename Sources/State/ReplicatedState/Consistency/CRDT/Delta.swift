@@ -1,4 +1,4 @@
-// A delta carries the changes of one or more commands to other replicas: operations with consecutive dots.
+// Deltas, which carry the changes of one or more commands to other replicas.
 
 import Primitives
 
@@ -16,7 +16,7 @@ package struct Delta: Hashable, Sendable {
     let operations: [Operation]
     /// The sorted replicas that the delta refers to, except its origin.
     let others: [ReplicaID]
-    /// The sorted replicas that the delta refers to, and whose seal (final change) the origin had already seen.
+    /// The sorted subset of `others` whose seal the origin had already seen. A seal is a replica's final change.
     let sealed: [ReplicaID]
 
     package var to: UInt64 { from &+ UInt64(operations.count) &- 1 }

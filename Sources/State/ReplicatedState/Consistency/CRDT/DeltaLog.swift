@@ -1,9 +1,9 @@
 import Primitives
 
-/// A log of the encoded deltas of each origin replica that some replica may still lack, in order and without gaps.
+/// A log of the encoded deltas that other replicas may still lack. The deltas of each origin replica are in order and without gaps.
 ///
-/// The log's size is bounded. Above the bound, the largest origin's oldest deltas are dropped, and a replica that lacks them is
-/// brought up to date by reconciliation.
+/// The log's size is bounded. Above the bound, the oldest deltas of the origin with the most bytes are dropped. A replica that
+/// lacks them is brought up to date by reconciliation.
 package struct DeltaLog: Sendable {
     package struct Record: Sendable {
         package let from: UInt64

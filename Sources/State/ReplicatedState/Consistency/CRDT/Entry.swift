@@ -19,8 +19,8 @@ struct Entry: Sendable {
     }
     private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
 
-    /// A key's contents for each data type, because replicas may concurrently give it several types. Only one type is visible to
-    /// clients.
+    /// A key's contents. Each data type has a separate part, because replicas may concurrently give the key different types. Only
+    /// one type is visible to clients.
     struct Contents: Sendable {
         var string: Cell<ByteString>?
         var hash = CellCollection<ByteString>()
@@ -30,8 +30,8 @@ struct Entry: Sendable {
         /// A stream's entries by their ids.
         var entries = CellCollection<ByteString>()
         var expiry: Cell<Expiry>?
-        /// The expiry at which the keyspace removed the key locally. The replica that set this expiry is responsible for
-        /// replicating the deletion.
+        /// The expiry time at which the local keyspace removed the key; nil unless the key has expired locally. The replica that
+        /// set this expiry is responsible for replicating the deletion.
         var hiddenAt: Expiry?
     }
 
@@ -64,7 +64,7 @@ struct Entry: Sendable {
         return box ?? Box(contents)
     }
 
-    /// Whether the entries are unchanged copies of each other, or hold equal plain values.
+    /// Returns whether both entries share the same box, or hold plain values that the same change wrote.
     func isSame(as other: Entry) -> Bool {
         if let box { return box === other.box }
         return plainRegister != nil && plainRegister?.dot == other.plainRegister?.dot && other.box == nil
@@ -112,7 +112,7 @@ extension Entry.Contents {
         kind == nil ? .never : expiry?.winningRegister(replicas)?.value ?? .never
     }
 
-    /// Returns the observed state of all the key's sums, for a change that removes them.
+    /// Returns the current state of all the key's increment sums, for an operation that removes them.
     func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
         (string?.resets(replicas) ?? []) + hash.resets(replicas) + scores.resets(replicas)
     }

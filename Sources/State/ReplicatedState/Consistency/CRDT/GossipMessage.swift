@@ -11,7 +11,8 @@ enum GossipMessage: Hashable, Sendable {
     case deltas([[UInt8]])
     /// A piece of a delta that doesn't fit in one message.
     case part(Part)
-    /// Acknowledges the sender's current counters for these replicas, and its progress in receiving a delta that arrives in pieces.
+    /// Reports the counters up to which the sender has received these replicas' changes, and its progress in receiving a delta
+    /// that arrives in pieces.
     case acknowledgement(VersionVector, PartProgress?)
     /// The sender's log no longer holds changes of this origin replica that the recipient needs.
     case truncated(ReplicaID)
@@ -21,7 +22,8 @@ enum GossipMessage: Hashable, Sendable {
     /// Requests the stream of the selected key ranges of the receiver's state, starting at this offset.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StatePiece)
-    /// The sender rejects the receiver's digests under this replica id. If `isPermanent`, that also applies to its later epochs.
+    /// The sender rejects the receiver's digests under this replica id. If `isPermanent`, the rejection also applies to that
+    /// replica's later epochs.
     case refused(ReplicaID, isPermanent: Bool)
 
     /// A summary of the sender: its identity, and the changes that it has seen.
@@ -36,7 +38,8 @@ enum GossipMessage: Hashable, Sendable {
         /// The sender's `ReplicatedStore.birth` and `ReplicatedStore.lastSeal` timestamps.
         var birth: HybridTime
         var lastSeal: HybridTime
-        /// The replicas that the sender has closed, and the seals (final changes) that it knows, each sorted by replica.
+        /// The replicas from which the sender accepts no more changes, and the seals (final changes) that it knows. Both lists
+        /// are sorted by replica.
         var closed: [DepartedReplica]
         var seals: [Seal]
     }

@@ -32,8 +32,7 @@ extension StateGossip {
         fileprivate var idleRounds = 0
     }
 
-    /// Records a non-gossip message from a peer. The peer counts as quiet from now on, so that its liveness no longer depends on
-    /// digests.
+    /// Records a non-gossip message from a peer, and marks the peer as quiet. A quiet peer's liveness is checked without digests.
     package mutating func markQuiet(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
@@ -94,8 +93,8 @@ extension StateGossip {
         peers[index].pace.checksAt = now + Limits.gossipInterval / 2 * (1 << UInt64(min(stalls, 4)))
     }
 
-    /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. All replicas compute the same ranking,
-    /// which starts after the peer.
+    /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. The replicas rank themselves by their
+    /// id hashes, starting after the peer's hash.
     private func shouldRelay(
         to peer: ReplicaID, as own: ReplicaID, among direct: Set<ReplicaID>, _ pace: PeerPacing
     )
@@ -112,8 +111,8 @@ extension StateGossip.Peer {
 }
 
 extension Limits {
-    /// The threshold for `StateGossip.fewPeers`. It also limits how many quiet peers with a differing state are sent a digest per
-    /// second.
+    /// The default of `StateGossip.fewPeers`. Also the maximum number of quiet peers with a differing state that are sent a
+    /// digest per round.
     static let gossipFewPeers = 4
     /// The number of replicas that relay to one peer at a time.
     static let gossipRelays = 3

@@ -59,13 +59,13 @@ extension StateGossip.Peer {
         }
     }
 
-    /// Returns whether the peer has made no progress on this origin's changes since its last digest.
+    /// Returns whether the peer has made no progress on this origin's changes since the last check of its progress.
     func isStalled(_ origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
-    /// Resets the send position of each stalled origin to what the peer has acknowledged. Returns the number of origins that will
-    /// be retransmitted.
+    /// Resets the send position of each stalled origin to what the peer has acknowledged, and restarts a stalled transfer of a
+    /// large delta. Returns the number of retransmissions that this causes.
     mutating func rewindStalledOrigins() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0

@@ -37,13 +37,13 @@ extension StateGossip {
     static let windowPieces = 16
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
-    /// Starts a state transfer, because the peer's log lacks deltas that this replica needs.
+    /// Handles the peer's report that its log lacks deltas of `origin`, by starting a state transfer if this replica needs them.
     mutating func beginTransfer(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         if store.hasAllChanges(of: origin) {
-            // This replica has all changes of the sealed origin, although its version vector omits them. Acknowledge them,
-            // because the peer would otherwise report this origin again each second, and never the other gaps in its log.
+            // This replica has all changes of the sealed origin, although its version vector omits them. Acknowledge them.
+            // Otherwise the peer would report this origin again each second, and would never report the other gaps in its log.
             var all = VersionVector()
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)

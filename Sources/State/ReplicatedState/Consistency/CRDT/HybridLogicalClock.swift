@@ -38,8 +38,8 @@ package struct HybridLogicalClock: Sendable {
         return latest
     }
 
-    /// Advances the clock to another replica's timestamp. Throws if that is too far ahead, because it would pull local timestamps
-    /// into the future.
+    /// Advances the clock to another replica's timestamp. Throws if that would move the clock more than `Limits.replicaClockSkew`
+    /// ahead of `wall`, because it would pull local timestamps into the future.
     package mutating func observe(_ time: HybridTime, _ wall: WallTime) throws(ClockError) {
         let ahead = time.milliseconds - HybridTime(wall).milliseconds
         let bound = Int64(Limits.replicaClockSkew.milliseconds)

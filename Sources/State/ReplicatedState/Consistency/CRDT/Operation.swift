@@ -7,7 +7,7 @@
 //   context covers. That makes an observed remove of a million members as short as its key.
 //
 //   The one thing that can't be derived in this way is how much of another replica's sum of increments had been seen, because
-//   sums grow in place. An operation that removes or overwrites counters therefore carries a `ObservedSum` for each.
+//   sums grow in place. An operation that removes or overwrites counters therefore carries an `ObservedSum` for each.
 
 package enum ContentKind: UInt8, CaseIterable, Sendable {
     // If replicas have concurrently given a key several types, the type that comes first in this order is visible.
@@ -84,7 +84,7 @@ struct ListPath: Hashable, Sendable {
 }
 
 extension Operation {
-    /// Calls `body` for each replica that the operation refers to, besides being its origin.
+    /// Calls `body` for each replica that the operation's operands refer to, possibly more than once for the same replica.
     func forEachReplica(_ body: (ReplicaID) -> Void) {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),

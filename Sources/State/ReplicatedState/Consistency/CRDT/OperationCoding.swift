@@ -51,7 +51,7 @@ extension Operation {
         }
     }
 
-    /// Encodes a `setString` operation without resets, producing the same bytes as `encode`.
+    /// Encodes a `setString` operation that carries no `ObservedSum`. Produces the same bytes as `encode`.
     static func encodeString(
         _ key: ByteString, isFresh: Bool, _ value: ByteString, into out: inout CompactWriter
     ) {
@@ -196,7 +196,7 @@ extension Operation {
 }
 
 extension Operation.Action {
-    /// Returns the action with these resets, or nil if this kind of action can't carry resets.
+    /// Returns the action with these observed sums, or nil if this kind of action can't carry any.
     fileprivate func with(_ resets: [ObservedSum]) -> Operation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)

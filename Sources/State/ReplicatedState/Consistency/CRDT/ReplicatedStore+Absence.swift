@@ -53,9 +53,9 @@ extension ReplicatedStore {
 
     // MARK: Clean shutdowns
 
-    /// Writes a final change before shutdown, which depends on everything that this replica has seen. The others wait for this
-    /// replica until they have joined that change, so they can't seal another replica without the changes that only this one
-    /// holds.
+    /// Writes a final change before shutdown. The change depends on everything that this replica has seen. Other replicas wait
+    /// for this replica until they have applied the change. As a result, they can't seal another replica while they lack changes
+    /// that only this replica holds.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if the previous change already depends on everything.
     mutating func writeFinalChange(at now: Now) -> Delta? {
@@ -77,7 +77,7 @@ extension ReplicatedStore {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
-            // Discard the shutdown notice of a replica that has restarted or was given up, because it is already known to have left.
+            // Discard the shutdown notice if the replica is no longer live, has a later epoch, or has made changes since the notice.
             guard let position = replicas.position(of: name), isLive(position), isLatestEpoch(position),
                 seen[position] <= farewell.counter
             else {

@@ -30,8 +30,8 @@ extension ReplicatedStore {
         try registerReplicas(digest)
     }
 
-    /// Returns the highest current or later epoch of this replica for which the digest lists changes that are unknown here, or
-    /// nil if there is none.
+    /// Returns the highest epoch of this replica for which the digest lists changes that are unknown here. Only the current and
+    /// later epochs count. Returns nil if there is none, or if the digest's sender has this replica's name.
     func highestConflictingEpoch(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
@@ -48,7 +48,7 @@ extension ReplicatedStore {
     private mutating func registerReplicas(_ digest: GossipMessage.Digest) throws(JoinError) {
         guard intern(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
-            // Skip a replica that is unknown here although the change that sealed it was seen, because it has been forgotten.
+            // Skip a replica that this store has forgotten: its id is unknown here, but the change that sealed it was seen.
             if let seal = digest.seals.first(where: { $0.replica == entry.replica }),
                 replicas.position(of: seal.replica) == nil, hasSeen(seal.by)
             {
@@ -151,8 +151,8 @@ extension ReplicatedStore {
             switch standing {
             case .sealed(let by, _, _): if covers(theirs, by) { theirs[index] = seen[index] }
             case .retired(let time):
-                // Check the sender's horizon, because its having seen a later seal doesn't prove that it has these changes: two
-                // groups may have sealed independently.
+                // Check the sender's horizon (its cutoff for forgotten replicas). Having seen a later seal doesn't prove that the
+                // sender has these changes, because two groups of replicas may have sealed independently.
                 if head.horizon >= time || head.hasForgotten(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
@@ -191,8 +191,8 @@ extension ReplicatedStore {
         removed.formUnion(head.removed)
         for (index, name) in replicas.names.enumerated() where !positions.contains(index) && index != 0 {
             guard standings[index].hasContext else { continue }
-            // Retire an epoch that the sender has forgotten, because all replicas had seen it, even if a crash has lost that
-            // knowledge here.
+            // Retire an epoch that the sender has forgotten. All replicas had seen that epoch's changes, even if this replica
+            // lost that knowledge in a crash.
             if head.hasForgotten(name) { markRetired(index, HybridTime(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }
@@ -201,7 +201,7 @@ extension ReplicatedStore {
 }
 
 extension StateImport.Head {
-    /// Returns whether the sender knows a later epoch of the replica, and has seen all changes of this epoch.
+    /// Returns whether the sender has retired this epoch of the replica, or a later one, and has dropped its id.
     func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }
