@@ -14,7 +14,7 @@ extension Limits {
     package static let stateBatchBytesMaximum = 1 << 20
     /// The maximum total size of the log records waiting to be written to disk.
     package static let stateUnwrittenBytesMaximum = 64 << 20
-    /// The size of a snapshot's chunk, which has its own checksum.
+    /// The maximum size of a snapshot chunk. Each chunk has its own checksum.
     package static let stateChunkBytesMaximum = 65_536
     /// The maximum bytes of a snapshot that may be waiting to be written or synced.
     package static let stateSnapshotUnwrittenBytesMaximum = 1 << 20
@@ -29,8 +29,8 @@ extension Limits {
     package static let stateBulkBytesMaximum = 512 << 20
     /// The maximum total size of one request's arguments.
     package static let stateRequestBytesMaximum = 1 << 30
-    /// The memory overhead of one argument. A request may have as many arguments as fit in `memory` at that size, but at least
-    /// `stateArgumentsMinimum`.
+    /// The memory overhead of one argument, in bytes. A request's argument limit is the state's `memory` setting divided by this
+    /// value, but at least `stateArgumentsMinimum`.
     package static let stateArgumentBytes = 48
     package static let stateArgumentsMinimum = 1 << 20
     /// The largest capacity of an argument array that is retained for the next request.
@@ -39,20 +39,20 @@ extension Limits {
     package static let stateInlineBytesMaximum = 65_536
     package static let stateDatabases = 16
     package static let stateClientsMaximum = 10_000
-    /// The amount of unprocessed input at which a connection is no longer read, unless the total of all connections is below
-    /// 1/`stateUnreadInputPart` of `memory`.
+    /// The amount of unprocessed input at which the server stops reading from a connection. A connection may exceed this amount
+    /// while all connections together hold less than the `memory` setting divided by `stateUnreadInputPart`.
     package static let stateUnreadInputBytesMaximum = 1 << 20
     package static let stateUnreadInputPart = 4
     /// The amount of unsent replies at which a connection's further requests wait for the next event loop turn.
     package static let stateUnreadReplyBytesMaximum = 1 << 20
-    /// The lower bound of the reply size limit, which is otherwise `memory`.
+    /// The lowest limit on a reply's size. The limit is the larger of this value and the state's `memory` setting.
     package static let stateReplyBytesMinimum = 64 << 20
     /// The maximum size of the reply to a command that a script calls, not counting the reply's last string.
     package static let stateScriptReplyBytesMaximum = 48 << 20
     /// The maximum size of the messages for one subscriber in one event loop turn. Beyond it, the connection is closed.
     package static let statePushBytesMaximum = 32 << 20
-    /// Subscribers that don't read share 1/`stateUnreadPushPart` of `memory` for their messages. A subscriber that exceeds its
-    /// share is disconnected, but each share is at least `stateUnreadPushBytesMinimum`.
+    /// The `memory` setting divided by this value is split evenly among the clients, as a budget for unread published messages. A
+    /// subscriber that stops reading is disconnected beyond its budget, which is at least `stateUnreadPushBytesMinimum`.
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// The minimum interval between log messages about clients that send HTTP requests.
@@ -89,7 +89,7 @@ extension Limits {
     package static let storeReplicasMaximum = 4_096
     /// The number of key ranges in one reconciliation beyond which ranges are transferred whole instead of being split.
     package static let reconciledRangesMaximum = 1 << 16
-    /// The number of retired replicas whose names are retained before a scan for their remaining change IDs is worthwhile.
+    /// The number of newly retired replicas at which the store is scanned for replicas whose names can be forgotten.
     package static let retiredReplicasKept = 16
     /// How far another replica's clock may be ahead.
     package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
@@ -105,13 +105,13 @@ extension Limits {
     package static let gossipInFlightBytesMaximum = 2 << 20
     /// The interval of anti-entropy and retransmission.
     package static let gossipInterval = MonotonicTime.Duration.seconds(1)
-    /// How long a launch waits for the state to load, so that it can report any problem with it.
+    /// How long a workload's start waits for the state to load, so that a load error can be reported at once.
     package static let stateStartTimeout = MonotonicTime.Duration.seconds(5)
     /// The interval between log lines about refused messages, for each replica and reason.
     package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
     /// The maximum number of peers of a replica: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
-    /// The maximum number of peers that are sent a digest per second.
+    /// The maximum number of peers that are sent a digest in one gossip round, not counting peers that are marked as quiet.
     package static let gossipDigestsMaximum = 16
     /// The maximum size of one key's record in an exported state.
     package static let stateRecordBytesMaximum = 1 << 30
@@ -120,7 +120,7 @@ extension Limits {
     /// Changes dated before this time, in milliseconds since 1970, were written by `mesh state import --anew`. No clock that has
     /// been set reports such a time.
     package static let reimportMilliseconds: Int64 = 1 << 10
-    /// How long after a key's expiry its removal is left to the replica that set the expiry.
+    /// The delay before a replica deletes an expired key whose expiry another replica set. The other replica normally deletes it first.
     package static let expiryGrace = MonotonicTime.Duration.seconds(60)
 
     // MARK: Replicated state (strong)

@@ -70,7 +70,7 @@ enum DecimalText {
         return digits.generalNotation(precision: 17, isNegative: value < 0)
     }
 
-    /// Parses a score as C's `strtod` does; nil for NaN and on overflow.
+    /// Parses a score as C's `strtod` does. Returns nil for malformed text, NaN, overflow, and underflow to zero.
     static func double(_ bytes: UnsafeRawBufferPointer) -> Double? {
         guard let text = numericText(bytes), let value = Double(text), !value.isNaN else { return nil }
         if value.isInfinite || value == 0 {
@@ -79,7 +79,7 @@ enum DecimalText {
         return value
     }
 
-    /// Returns the bytes as text if they could be a number: short, printable ASCII without spaces. `strtod` would skip leading spaces.
+    /// Returns the bytes as text if they could be a number: 1 to 511 printable ASCII characters without spaces. Otherwise returns nil.
     static func numericText(_ bytes: UnsafeRawBufferPointer) -> Substring? {
         guard let first = bytes.first, bytes.count < 512, first > 32, first != 127,
             bytes.allSatisfy({ $0 > 32 && $0 < 127 })

@@ -3,7 +3,7 @@
 import Primitives
 
 extension ExtendedDouble {
-    /// Parses a number. Returns nil for leading white space, NaN or a value out of range. Infinities are accepted.
+    /// Parses a number or an infinity. Returns nil for malformed text, white space, NaN or a value out of range.
     init?(_ bytes: ByteString) {
         let value: ExtendedDouble? = bytes.withUnsafeBytes { raw in
             guard let text = DecimalText.numericText(raw), let value = ExtendedDouble.parse(text.lowercased())
@@ -87,7 +87,7 @@ private struct BigUnsignedInteger {
     /// Whether a division has left a remainder.
     private var isInexact: Bool = false
 
-    /// 5²⁷ is the largest power of five in a limb.
+    /// The exponent of the largest power of five that fits in a 64-bit limb.
     private static let fivesAtOnce: Int = 27
 
     mutating func multiply(by factor: UInt64, adding addend: UInt64 = 0) {

@@ -5,7 +5,7 @@ package struct RESPWriter {
     package var bytes: [UInt8] = []
     /// The RESP protocol version: 2 or 3.
     package var version: UInt8 = 2
-    /// Past this size no more strings are written, and `isTooLong` marks the reply as unusable.
+    /// The buffer size from which bulk byte strings are dropped. `isTooLong` then marks the reply as unusable.
     var bytesMaximum = Int.max
     var isTooLong = false
 

@@ -12,7 +12,7 @@ import Primitives
 
 package struct RequestParser {
     package enum ParseResult: Equatable {
-        /// All input has been consumed, and more is needed.
+        /// The buffered input holds no complete request, so more is needed.
         case incomplete
         /// `arguments` holds a complete request. Empty requests (an empty line, `*0`) are skipped.
         case request
@@ -86,7 +86,8 @@ package struct RequestParser {
     }
 
     package mutating func next() -> ParseResult {
-        // Swap the buffer out while parsing, which is safe because the code below doesn't modify it.
+        // Move the buffer to a local variable, so that mutating methods can run while its bytes are borrowed. Parsing doesn't
+        // modify it.
         var input: [UInt8] = []
         swap(&input, &buffer)
         defer { swap(&input, &buffer) }
@@ -110,8 +111,8 @@ package struct RequestParser {
 
     // MARK: Arrays of bulk strings
 
-    /// The fast path for a complete length line such as `$16`, with one to four digits and no leading zero, as nearly all are.
-    /// Returns nil if the line needs the general parser.
+    /// Parses a complete length line such as `$16`, with one to four digits and no leading zero. This fast path covers nearly all
+    /// length lines. Returns nil if the line needs the general parser.
     @inline(__always)
     private static func parseShortLength(
         _ bytes: UnsafeRawBufferPointer, at start: Int

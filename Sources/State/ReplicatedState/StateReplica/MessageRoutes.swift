@@ -34,7 +34,7 @@ struct MessageRoutes: Sendable {
         recipients = names.count > 1 ? Set(names.dropFirst()) : nil
     }
 
-    /// Records a peer's host. A newly started peer may have missed this replica's announcement, so it is sent again.
+    /// Records a peer's host. If the host was unknown, the peer may have just started, so this replica's host is announced to it again.
     mutating func record(host: [UInt8], of peer: InstanceID) {
         if hosts.updateValue(host[...], forKey: peer) == nil { told.remove(peer) }
     }

@@ -2,8 +2,8 @@
 
 import Primitives
 
-/// A replica as the I/O shell sees it. Requirements called in every turn are `mutating`, because any other call copies the whole
-/// replica.
+/// The interface through which the I/O layer drives a replica. Requirements that are called in every event loop turn are
+/// `mutating`, because a non-mutating call through the protocol copies the whole replica.
 package protocol SharedState: SendableMetatype {
     var isServing: Bool { get }
     /// A short description of the replica, for log messages.
@@ -34,7 +34,8 @@ package protocol SharedState: SendableMetatype {
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
     var repliesAwaitDiskSync: Bool { mutating get }
     var needsDiskOutcomesNow: Bool { mutating get }
-    /// The disk sync duration below which syncs should run on the replica's own thread, because running meanwhile would gain nothing.
+    /// Disk syncs run on the replica's own thread while they take less than this, because a handoff to the disk thread would gain
+    /// nothing.
     var inlineSyncThreshold: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas

@@ -1,9 +1,9 @@
 // Reimport: turns a replica's visible data into the first changes of a new replica.
 //
-// The other replicas reject a replica that they have forgotten, or may have, because they can't tell which of its changes were
-// seen by all and have since been removed. To get its data back, an operator reimports it: a new replica writes all of it, as a
-// client would. Data that the others have removed meanwhile comes back too. Their existing values win, because reimported values
-// are dated 1970 (`HybridTime.isReimported`).
+// Replicas reject a peer that they have forgotten, or may have forgotten. They can't tell which of its changes they have already
+// seen and since removed. To recover that peer's data, an operator reimports it: a new replica writes all of the data, as a
+// client would. Data that the other replicas have removed meanwhile comes back too. Their existing values win, because reimported
+// values are dated 1970 (`HybridTime.isReimported`).
 
 import Primitives
 

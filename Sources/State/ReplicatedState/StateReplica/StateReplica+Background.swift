@@ -180,8 +180,8 @@ extension StateReplica {
         server.retryLockedRequests()
     }
 
-    /// Updates which clients must wait and which may be answered. This runs no requests, because it is also called after a turn's
-    /// commit.
+    /// Updates which clients must wait and which may be answered. This method must not run requests, because it is also called
+    /// after the turn's changes have been committed.
     mutating func updateClientHolds() {
         if !isDiskBacklogged { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
@@ -278,7 +278,7 @@ extension StateReplica {
     mutating func handleOrQueueGossip(_ input: StateGossip.Input, at now: Now) {
         if background.inbox.isEmpty, mayJoin { return handle(input, at: now) }
         if case .message(_, let bytes) = input {
-            // Drop the message, as if it were lost.
+            // If the queue is full, drop the message as if the network had lost it.
             guard background.inboxBytes < Limits.earlyDeltaBytesMaximum else { return }
             background.inboxBytes += bytes.count
         }

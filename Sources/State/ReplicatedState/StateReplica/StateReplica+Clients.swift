@@ -41,8 +41,8 @@ extension StateReplica {
     /// Returns whether to read from the client. The method is `mutating` only to avoid copying the whole replica for the call.
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
-    /// Whether all answers, including future ones, wait for a running sync. New requests can then be read in one batch after it,
-    /// since their answers couldn't leave any sooner.
+    /// Whether all replies, including future ones, wait for a disk sync in progress. New requests can then be read in one batch
+    /// after the sync, because their replies couldn't be sent any sooner.
     package var repliesAwaitDiskSync: Bool {
         mutating get {
             guard settings.fsync == .always, isServing, mergeKeeping == .kept, server.writeRefusal == nil,

@@ -22,7 +22,8 @@ extension StateReplica {
         keptDepartures = store.removed
     }
 
-    /// Replays a departure from the log. If the log has nothing else of that replica, there is nothing to forget.
+    /// Replays a log record of a permanently removed replica. The record has no effect on data if the log has no changes of that
+    /// replica.
     mutating func recoverDeparture(_ payload: [UInt8]) {
         store.removeReplica(payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
@@ -81,7 +82,7 @@ extension StateReplica {
         }
     }
 
-    /// Runs every second. Records which replicas are connected, and logs those that have shut down cleanly and are no longer
+    /// Records which replicas are connected. Writes a log record for each replica that has shut down cleanly and is no longer
     /// waited for.
     mutating func updateAbsentReplicas(at now: Now) {
         store.updatePresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
@@ -98,8 +99,8 @@ extension StateReplica {
         }
     }
 
-    /// Relays shutdown announcements to peers that missed them. Backs off to the 1st, 2nd, 4th, 8th … second, because a replica
-    /// of an earlier release doesn't understand them.
+    /// Relays shutdown announcements to peers that missed them. Sends only in the 1st, 2nd, 4th, 8th … gossip round, because a
+    /// replica of an earlier release doesn't understand the announcements and would be sent them endlessly.
     mutating func relayShutdownNotices() {
         let ended = store.shutDownReplicas
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)
@@ -122,7 +123,7 @@ extension StateReplica {
         loneWeight = store.log.approximateMemorySize + Limits.loneLogBytes
     }
 
-    /// Updates the data for CRDT.REPLICAS, as of the last round of gossip.
+    /// Copies the current replica list into the statistics that CRDT.REPLICAS reads.
     mutating func refreshReplicaList() {
         facts.standings = store.standings
         facts.contexts = store.contexts

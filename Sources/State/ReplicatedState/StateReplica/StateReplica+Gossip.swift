@@ -38,7 +38,7 @@ extension StateReplica {
         drainEffects(&effects)
     }
 
-    /// Processes a gossip input once the store is available. A message's first byte is still its kind.
+    /// Processes a gossip input while no background job holds the store. A message still starts with its `MessageKind` byte.
     mutating func handle(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             switch input {

@@ -114,7 +114,7 @@ extension StateReplica {
         keptDepartures = store.removed
         guard persistEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
-        // Only request the sync. `endTurn` flushes later, because earlier disk jobs must be passed on first.
+        // Request the sync, but leave the flush to `endTurn`, so that the disk jobs already queued are emitted first.
         log.requestSync()
     }
 

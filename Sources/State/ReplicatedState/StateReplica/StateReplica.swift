@@ -30,7 +30,7 @@ package struct StateReplica {
         case published(ByteString, to: ByteString)
         /// The replica is ready to serve clients.
         case ready
-        /// Reports whether other replicas depend on this one. A replica gives up that role before a clean shutdown.
+        /// Reports whether this replica leads its group. A replica reports false when it is ready to shut down cleanly.
         case leads(Bool)
         /// The log can't be opened or a change can't be saved, so the process must exit.
         case failed(String)
@@ -100,8 +100,8 @@ package struct StateReplica {
     var refusals = RejectionLogLimiter()
     /// Whether a clean shutdown has begun.
     var isLeaving = false
-    /// The backoff state for relaying shutdown announcements: the stopped replicas and current peers, and the rounds since that
-    /// list changed.
+    /// The backoff state for relaying shutdown announcements. `basis` lists the stopped replicas and the current peers, and
+    /// `rounds` counts the gossip rounds since that list changed.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
     /// The size of the delta log at which a replica without peers next collects garbage.
     var loneWeight = Limits.loneLogBytes
@@ -124,7 +124,7 @@ package struct StateReplica {
     var lastRecord: UInt64 = 0
     var durable: UInt64 = 0
     var effects: [Effect] = []
-    /// An empty array that is reused for the next turn's changes.
+    /// An empty array whose capacity is reused for the next turn's mutations.
     private var taken: [Mutation] = []
 
     struct HeldAnswer {
@@ -269,7 +269,7 @@ extension StateReplica {
         applyStoreCorrections(at: now)
     }
 
-    /// Applies the store's corrections, which the keyspace couldn't know when it ran the command.
+    /// Applies the store's corrections to the keyspace, for example for a sum that rounds differently or overflows in the store.
     private mutating func applyStoreCorrections(at now: Now) {
         // Wait while a command runs in a background job, because its results would overwrite the corrections.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
@@ -281,13 +281,13 @@ extension StateReplica {
     /// Makes other replicas' changes visible to the clients.
     mutating func applyToKeyspace(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
-        // Commit pending local changes first, so that the changes of clients that these mutations wake come afterwards.
+        // Commit pending local changes first. These mutations may wake blocked clients, whose changes must be committed after them.
         commit(at: now)
         server.apply(mutations, now: now)
     }
 
-    /// Appends a delta to the log. The change is already applied, so there is no backpressure here; `isDiskBacklogged` and rejecting
-    /// writes bound the backlog.
+    /// Appends a delta to the log without backpressure, because the change is already applied. The backlog is bounded elsewhere,
+    /// by `isDiskBacklogged` and by rejecting writes.
     mutating func persistDelta(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
@@ -346,7 +346,7 @@ extension StateReplica {
 }
 
 extension ArraySlice<Mutation> {
-    /// The number of leading mutations that fit in one delta: all of them, unless they exceed the size of a log record.
+    /// The number of leading mutations whose values fit in `Limits.replicatedDeltaBytesMaximum`. The first mutation always counts.
     var countFittingOneDelta: Int {
         var bytes = 0
         for (index, mutation) in enumerated() {

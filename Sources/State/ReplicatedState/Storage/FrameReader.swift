@@ -2,23 +2,23 @@ import Primitives
 
 /// Reads the frames of one file incrementally.
 ///
-/// The caller performs `read`, passes the bytes to `add`, and calls `next` until it needs more bytes. The reader buffers at most
-/// one read, or one frame if that is larger.
+/// To use it, perform `nextReadOperation`, pass the bytes to `add`, and call `next` until it needs more bytes. The reader buffers
+/// one read and any incomplete frame before it.
 struct FrameReader {
     enum Step: Equatable {
         case frame(StateFrame)
         case needsMore
-        /// No valid frame stands at `offset`.
-        case invalid
         /// The bytes at `offset` aren't a valid frame.
+        case invalid
+        /// The reader has reached the end of its range.
         case end
     }
 
     let file: String
     let seed: UInt32
-    /// The reader has reached the end of the file or of its range.
-    let end: Int
     /// The offset at which reading stops, which is at most the file's size.
+    let end: Int
+    /// The file offset of the next frame.
     private(set) var offset: Int
     private var buffer: [UInt8] = []
     private var used = 0
@@ -79,7 +79,7 @@ struct TailScan {
         case needsMore
         /// The log is corrupt: this later, valid frame proves that the missing record had been durable.
         case corrupt(StateFrame, offset: Int)
-        /// The tail is an interrupted write and can be discarded. Valid frames that were never durable end at `deadEnd`.
+        /// The tail is an interrupted write and can be discarded. `deadEnd` is the offset after the last valid frame found in the tail.
         case torn(deadEnd: Int)
     }
 
@@ -143,8 +143,8 @@ struct TailScan {
         return .torn(deadEnd: deadEnd)
     }
 
-    /// Returns whether `head` could start a relevant frame. This cheap test skips most old data in a recycled segment without a
-    /// checksum.
+    /// Returns whether `head` could start the missing record or a later one. This cheap test skips most old data in a recycled
+    /// segment without computing a checksum.
     private func isCandidate(_ head: StateFrame.Head) -> Bool {
         head.isPlausible && head.sequence >= missing
             && head.sequence - missing <= UInt64(end / StateFrame.headBytes)

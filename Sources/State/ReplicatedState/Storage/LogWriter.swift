@@ -52,7 +52,7 @@ struct LogWriter {
 
     /// Whether a job that syncs records is in progress.
     var isSyncing: Bool { !isStuck && flight?.syncs == true }
-    /// Whether the job in progress only writes, and no other records are waiting for it.
+    /// Whether the job in progress neither syncs nor starts a segment, and no other records are waiting.
     var isOnlyWriting: Bool {
         guard let flight, pending.isEmpty, !isStuck else { return false }
         return !flight.syncs && flight.segment == nil

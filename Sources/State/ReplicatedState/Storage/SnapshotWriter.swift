@@ -5,7 +5,7 @@ struct SnapshotWriter {
     enum Outcome: Equatable {
         case goesOn
         case done(through: UInt64, bytes: Int)
-        /// The partly written file has to be removed.
+        /// The disk is full. The partly written file must be removed.
         case failed(DiskFailure)
         case crash(DiskFailure)
     }
@@ -18,8 +18,8 @@ struct SnapshotWriter {
     private var unsyncedBytes = 0
     private var flight: [DiskOperation] = []
     private var flightBytes = 0
-    /// The last log record when the final chunk arrived, or nil before that. The log must be durable up to it before the snapshot
-    /// is, because the snapshot may include those records' effects.
+    /// The last log record at the time of the final chunk, or nil before that chunk. The snapshot may include changes up to this
+    /// record, so it is completed only once the record is durable.
     private(set) var barrier: UInt64?
     private var isLast = false
 

@@ -88,15 +88,15 @@ package struct StateLog {
         return writer.append(payload, type: type, checksum: checksum)
     }
 
-    /// Returns why a record of this size would be rejected, or nil if it wouldn't, so that a command can fail before it changes
-    /// anything.
+    /// Returns why a record of this size would be rejected, or nil if it would be accepted. A command can thus fail before it
+    /// changes anything.
     package func rejectionReason(of payloadBytes: Int, isReserved: Bool = false) -> StateLogError? {
         guard case .open = phase else { return .notOpen }
         guard payloadBytes <= Limits.statePayloadBytesMaximum else { return .tooLarge(bytes: payloadBytes) }
         if isReserved { return nil }
         if isFull { return .full }
         let bytes = StateFrame.encodedBytes(payload: payloadBytes)
-        // A record of any size is accepted if no other is waiting.
+        // If no other record is waiting, the backlog limit doesn't apply.
         let waiting = writer.unwrittenBytes == 0 ? 0 : writer.unwrittenBytes + bytes
         return waiting > Limits.stateUnwrittenBytesMaximum ? .backlog(bytes: writer.unwrittenBytes) : nil
     }
@@ -168,8 +168,8 @@ package struct StateLog {
 
     // MARK: Snapshots
 
-    /// Starts a snapshot, and returns the last record that it covers. Returns nil if another snapshot is being written or the log
-    /// isn't open.
+    /// Starts a snapshot, and returns the last record that it covers. Returns nil if the log isn't open, or another snapshot is
+    /// still being written or discarded.
     package mutating func beginSnapshot() -> UInt64? {
         guard case .open = phase, snapshot == nil else { return nil }
         let isBusy = outstanding.contains {
@@ -187,8 +187,8 @@ package struct StateLog {
 
     package var isSnapshotRunning: Bool { snapshot != nil }
 
-    /// Appends a chunk to the snapshot. Returns false if the buffer is full; `snapshotRoom` then signals when to retry, unless
-    /// the snapshot fails.
+    /// Appends a chunk to the snapshot. Returns false if no snapshot is accepting chunks, or if the buffer is full. After a full
+    /// buffer, a `snapshotRoom` effect signals when to retry, unless the snapshot fails.
     ///
     /// - Parameter chunk: at most `Limits.stateChunkBytesMaximum` bytes.
     package mutating func appendSnapshot(_ chunk: [UInt8]) -> Bool {
@@ -324,7 +324,7 @@ extension StateLog {
     private mutating func finishSnapshot(
         _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
-        // If the log was closed meanwhile, ignore the outcome. The file is removed at the next start.
+        // If the log was closed meanwhile, ignore the outcome. The next start removes an unfinished snapshot file.
         guard let result = snapshot?.finish(outcome) else { return }
         switch result {
         case .goesOn:

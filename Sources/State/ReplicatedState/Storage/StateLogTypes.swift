@@ -8,7 +8,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
         case always
         /// Records are written immediately, and synced at most this much later.
         case interval(MonotonicTime.Duration)
-        /// Data is synced only when a segment, a snapshot or the log is closed.
+        /// Data is synced only when a segment, a snapshot or the log is closed, or on `requestSync`.
         case none
     }
 
@@ -26,7 +26,8 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package var fsync: FsyncPolicy
     package var repair: RepairPolicy
 
-    /// - Parameter segmentBytes: the segment size, which is clamped to `Limits.stateSegmentBytesMinimum` and `…Maximum`.
+    /// Creates a configuration. `segmentBytes` is clamped to the range from `Limits.stateSegmentBytesMinimum` to
+    /// `Limits.stateSegmentBytesMaximum`, and rounded down to whole sectors.
     package init(
         group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
         repair: RepairPolicy = .refuse
@@ -80,8 +81,7 @@ package enum StateLogEffect: Equatable, Sendable {
 package struct StateLogOpenResult: Hashable, Sendable {
     /// Whether the directory contained no state.
     package var isNew: Bool
-    /// Whether the log was closed cleanly and is complete. If not, unsynced records may be lost, and with them change IDs (dots)
-    /// that were already used, so the owner starts a new epoch.
+    /// Whether the log was closed cleanly and is complete. If not, unsynced records may have been lost.
     package var isClean: Bool
     /// The sequence number of the last record, or of the snapshot if that is later. 0 if there is neither.
     package var last: UInt64

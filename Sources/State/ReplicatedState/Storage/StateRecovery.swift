@@ -132,7 +132,8 @@ extension StateRecovery {
         return .perform(files.map { .read(file: $0.name, offset: 0, count: StateHeader.bytes) })
     }
 
-    /// Classifies the directory's files by name and header. Names have equal length, so sorting them also sorts by number.
+    /// Classifies the directory's files by name and header. Returns an error if a file belongs to another group of replicas.
+    /// Numbers in file names have a fixed width, so sorting by name also sorts by number.
     private mutating func classifyFiles(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogError? {
         var headers: [String: StateHeader] = [:]
         for (file, answer) in zip(files, answers) {
@@ -167,7 +168,8 @@ extension StateRecovery {
         return nil
     }
 
-    /// Handles a failed disk operation. A read error is treated like damage at that position in the file.
+    /// Handles a failed disk operation. An I/O error in reading a header, a snapshot or a segment that isn't being rewritten
+    /// counts as damage at that position. Any other failure prevents the log from opening.
     private mutating func handleDiskFailure(
         _ failure: DiskFailure, at operation: Int, _ effects: inout [StateLogEffect]
     ) -> NextAction {
@@ -337,7 +339,7 @@ extension StateRecovery {
             }
             return finish()
         }
-        // Rewrite the most recently read frames too. `add` returns their bytes.
+        // Also rewrite the frames of the last read in place. Passing the reader no new input returns their raw bytes.
         var reader = reader
         let taken = reader.add([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
@@ -360,7 +362,7 @@ extension StateRecovery {
                     + " damaged record was synced")
         case .torn(let deadEnd):
             tornBytes = deadEnd - scan.from
-            // Zero the invalid frame too, so that it can't turn valid later, as it could after a faulty read.
+            // Also zero the invalid frame's header. If a read error made the frame look invalid, it could otherwise appear valid later.
             let end = min(max(deadEnd, scan.from + StateFrame.headBytes), sizes[scan.file] ?? 0)
             repairs += zeroingWrites(scan.file, from: scan.from, to: end)
             repairs.append(.sync(file: scan.file))
@@ -388,7 +390,7 @@ extension StateRecovery {
                     file: file, offset: offset, sequence: max(sequence, found.next), reason: reason))
     }
 
-    /// Refuses to open; or, if repair was requested, keeps the records before the damage.
+    /// Fails the recovery or, under `RepairPolicy.keepPrefix`, keeps the records before the damage.
     private mutating func handleDamage(_ damage: StateDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage

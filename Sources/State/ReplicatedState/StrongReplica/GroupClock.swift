@@ -13,7 +13,7 @@ struct GroupClock {
 
     static let tolerance: Int64 = 5_000
 
-    /// Records the group's current time, as reported by the leader.
+    /// Records the Raft group's current time, as reported by the leader.
     mutating func synchronize(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
 
     func groupTime(_ now: Now) -> Now {

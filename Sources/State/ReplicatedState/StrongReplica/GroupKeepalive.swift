@@ -20,8 +20,9 @@ package struct GroupKeepalive: Sendable {
     let since: MonotonicTime
     let heartbeat: MonotonicTime.Duration
 
-    /// Returns the keepalives to send now, given that the thread has been busy since `start`. They stop, so that a leader loses
-    /// its leadership, after 300 heartbeats (a minute) in a command, or 25 waiting for the disk.
+    /// Returns the keepalives to send now, given that the replica's thread has been busy since `start`. Returns none during the
+    /// first half heartbeat. Keepalives stop after 300 heartbeats (a minute) in a command, or 25 waiting for the disk, so that a
+    /// stuck leader loses its leadership.
     package func messages(
         at now: MonotonicTime, busySince start: MonotonicTime, isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
@@ -38,7 +39,7 @@ package struct GroupKeepalive: Sendable {
 }
 
 extension StrongReplica {
-    /// Passes the current keepalive to the owner. Called before any work that may take long.
+    /// Passes an up-to-date keepalive to the registered callback, so that another thread can send it while this thread is busy.
     mutating func publishKeepalive(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm
@@ -55,14 +56,14 @@ extension StrongReplica {
         giveAway(pulse)
     }
 
-    /// Withdraws the keepalive, so that no peer relies on this replica.
+    /// Tells the registered callback to stop sending keepalives, so that peers no longer count this replica as alive.
     mutating func withdrawKeepalive() {
         pulse = nil
         pulseGiven?(nil)
     }
 
-    /// Returns whether peer timeouts may be checked in this turn. After a long command it returns false, so that the messages
-    /// that arrived meanwhile are read first.
+    /// Returns whether peer timeouts may be checked in this turn. Returns false after a pause of two heartbeats or more, so that
+    /// the messages that arrived meanwhile are read first.
     mutating func mayCheckPeerTimeouts(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic

@@ -7,7 +7,8 @@ import Primitives
 struct GroupRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
-    /// The last log entry that the sender had applied. Its clients' WATCHes haven't seen later changes.
+    /// The index of the last log entry that the sender had applied. The sender hasn't checked its clients' watched keys against
+    /// later entries.
     var seen: UInt64
     var calls: [ForwardedCalls]
 

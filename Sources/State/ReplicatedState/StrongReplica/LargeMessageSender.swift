@@ -23,7 +23,7 @@ struct LargeMessageSender {
     /// The offset of the next piece, and the offset that the receiver has acknowledged.
     private var (sent, taken): (UInt64, UInt64) = (0, 0)
     private var movedAt = MonotonicTime(nanoseconds: 0)
-    /// The bytes that may be in flight, and the piece that is timed to adjust that window.
+    /// The number of bytes that may be in flight. `mark` is the piece whose round trip is timed to adjust this window.
     private var window = UInt64(Limits.groupPartBytes)
     private var mark: (position: UInt64, sentAt: MonotonicTime)?
 

@@ -53,7 +53,7 @@ extension RaftGroupProblem {
 }
 
 extension StrongReplica {
-    /// Diagnoses the Raft group once a second, and notifies the owner when the diagnosis changes.
+    /// Diagnoses the Raft group at most once a second, and emits a `troubled` effect when the reported problem changes.
     mutating func checkGroupHealth(at now: Now) {
         guard now.monotonic >= nextCheck, let core else { return }
         nextCheck = now.monotonic + .seconds(1)
@@ -80,7 +80,7 @@ extension StrongReplica {
         effects.append(.told(trouble.messageWithFix))
     }
 
-    /// Whether the problem no longer counts as transient.
+    /// Returns whether the suspected problem is an outdated directory, or has lasted for `Limits.groupTroubleTimeout`.
     private func isProblemPersistent(at now: Now) -> Bool {
         suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
@@ -145,7 +145,7 @@ extension StrongReplica {
             && members.isVoter(settings.core.id) && !settings.isGuest && !peers.contains(where: \.isGuest)
     }
 
-    /// Fails the requests that wait for a group which can't recover by itself.
+    /// Fails all pending requests and reads with an error that describes `trouble`.
     private mutating func failAllPendingRequests(_ trouble: RaftGroupProblem) {
         for (number, callers) in asked.sorted(by: { $0.key < $1.key }) {
             core?.abandonRequest(number)

@@ -10,8 +10,8 @@ struct BusyLeader {
     let node: RaftNodeID
     /// The time from which requests are answered BUSY.
     var refusesAt: MonotonicTime
-    /// The time at which the leader no longer counts as busy. Each notice is valid for only a second, because the final one may
-    /// be lost.
+    /// The time at which the leader no longer counts as busy. Each busy notice is valid for only a second, because the notice
+    /// that the script has ended may be lost.
     var endsAt: MonotonicTime
     var held: [RaftClientRequest] = []
 }

@@ -26,7 +26,7 @@ final class RaftGroupStatistics {
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
             (name: "storage", heading: "Storage", fields: { self.log?.fields(fsync: "always") ?? [] }),
         ]
-        // WAIT reports the other voters in a majority, because an acknowledged write is on the disks of a majority.
+        // An acknowledged write is on the disks of a majority of voters, so WAIT reports the size of a majority minus one.
         hooks.acknowledgedReplicas = { self.members.voters.count / 2 }
         hooks.beginSnapshot = { self.wantsSnapshot = true }
         hooks.lastSnapshot = { self.lastSnapshot }
@@ -98,7 +98,7 @@ extension StrongReplica {
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) { server.takeOutput(visit) }
 
-    /// Always false, because requests that arrive during a sync are batched into the next round anyway.
+    /// Always false. Under Raft, requests that arrive during a disk sync are batched anyway.
     package var repliesAwaitDiskSync: Bool { mutating get { false } }
     package var needsDiskOutcomesNow: Bool { mutating get { true } }
 

@@ -172,7 +172,7 @@ enum DumpPayload {
         return stride(from: 0, to: all.count, by: 2).map { (all[$0], all[$0 + 1]) }
     }
 
-    /// Reads a collection's elements in order; there is at least one.
+    /// Reads a collection's elements in order. Throws if the collection is empty or malformed.
     private static func readElements(_ kind: Kind, _ reader: inout DumpReader) throws(BadData) -> [ByteString]
     {
         var all: [ByteString] = []
@@ -233,7 +233,7 @@ struct DumpWriter {
         }
     }
 
-    /// Writes a string; one that spells a 32-bit number is encoded as an integer.
+    /// Writes a string. A string that is the decimal form of a 32-bit integer is encoded as that integer.
     mutating func writeString(_ string: ByteString) {
         if string.count <= 11, let number = string.integer {
             if let byte = Int8(exactly: number) {
@@ -301,7 +301,7 @@ struct DumpReader {
         return number
     }
 
-    /// Reads a count of items, each of which takes at least a byte.
+    /// Reads a count of items. Each item takes at least a byte, so a count above the number of remaining bytes is rejected.
     mutating func readCount() throws(DumpPayload.BadData) -> Int {
         let number = try readNumber()
         guard number <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }

@@ -200,7 +200,7 @@ enum Trigonometry {
     static func sine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 0) }
     static func cosine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 1) }
 
-    /// The sine of the angle plus this many quarter turns.
+    /// Returns the sine of `angle` + `quarters` × π/2.
     private static func shiftedSine(_ angle: Double, quarters: Int) -> Double {
         let turns = (angle / (Double.pi / 2)).rounded()
         // Subtract π/2 in two parts, to preserve precision near its multiples.
@@ -214,7 +214,7 @@ enum Trigonometry {
         }
     }
 
-    /// The Taylor series for angles up to π/4: the sine starts at the first power, the cosine at the zeroth.
+    /// Evaluates a Taylor series for |x| ≤ π/4. `first` is the lowest power: 1 for the sine, or 0 for the cosine.
     private static func taylorSeries(_ x: Double, first: Int) -> Double {
         var sum = 0.0
         for power in stride(from: first + 18, through: first + 2, by: -2) {

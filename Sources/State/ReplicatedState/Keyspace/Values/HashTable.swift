@@ -6,14 +6,14 @@
 //   growth causes no stall. Every index holds a live entry, so a random entry is found by choosing a random index.
 //
 //   Each bucket heads a chain of entry indices. When there are as many entries as buckets, a bucket array of twice the size is
-//   allocated. Each change then migrates one bucket, and lookups check both arrays. A table of at most eight entries has no
-//   buckets, and is searched linearly.
+//   allocated. Each change then migrates one bucket, and lookups check both arrays. Until a table first exceeds eight entries, it
+//   has no buckets and is searched linearly.
 //
 //   Order: while a table fits in one page, its entries are in insertion order, as in Redis's small hashes. In a larger table, the
 //   last entry fills the gap left by a removed one. The order depends on the operations performed, never on the hash seed.
 //
-//   SCAN's cursor counts buckets in bit-reversed order (Redis's dictScan). Bucket b of a table corresponds to the buckets b and b
-//   + n of a table twice as large, so a resize doesn't bring back buckets that the cursor has passed. Every entry that is present
+//   SCAN's cursor counts buckets in bit-reversed order (Redis's dictScan). Bucket b of a table with n buckets corresponds to the
+//   buckets b and b + n of a table twice as large, so a resize doesn't make the cursor skip buckets. Every entry that is present
 //   from the first call to the last is returned.
 
 struct HashTable<Value> {

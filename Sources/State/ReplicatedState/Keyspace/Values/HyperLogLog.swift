@@ -56,7 +56,7 @@ struct HyperLogLog {
         return try raiseRegister(Int(hash & 0x3FFF), to: rank, sparseMaximum: sparseMaximum)
     }
 
-    /// Raises a register to at least `value`, 1 ... 63.
+    /// Raises a register to at least `value` (1 ... 63), and returns whether the register changed.
     mutating func raiseRegister(_ register: Int, to value: UInt8, sparseMaximum: Int) throws(Corrupted)
         -> Bool
     {
@@ -143,7 +143,7 @@ struct HyperLogLog {
                 spelled += Run(value: value, count: 1).bytes + Run(value: run.value, count: after).bytes
                 let growth = spelled.count - run.width
                 if growth > 0, bytes.count + growth > maximum { return nil }
-                // The replacement of a truncated run is truncated too.
+                // If the string ends in the middle of this run, also drop the last byte of the run's replacement.
                 let isCut = position + run.width > bytes.count
                 bytes.replaceSubrange(position..<min(position + run.width, bytes.count), with: spelled)
                 if isCut { bytes.removeLast() }

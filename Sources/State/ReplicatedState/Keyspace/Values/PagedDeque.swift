@@ -70,7 +70,7 @@ struct PagedDeque: Sendable {
         removeFromPage(pages.count - 1, elementCount(pages.count - 1) - 1)
     }
 
-    /// Inserts an element before `index` (0 ... count). Full pages on the shorter side each shift one element to their neighbour.
+    /// Inserts an element before `index` (0 ... count). If its page overflows, elements move from page to page towards the nearer end.
     mutating func insert(_ element: ByteString, at index: Int) {
         if index == count { return append(element) }
         var (page, position) = locate(index)

@@ -68,7 +68,7 @@ enum SHA {
         rotateRight(word, a) ^ rotateRight(word, b) ^ rotateRight(word, c)
     }
 
-    // The constants of SHA-256: the first 32 bits of the fractions of the roots of the first primes.
+    // SHA-256's constants are the first 32 fractional bits of the square roots and cube roots of the first primes.
 
     private static let primes: [Double] = (2...311).filter { (n: Int) in !(2..<n).contains { n % $0 == 0 } }
         .map { Double($0) }

@@ -15,7 +15,7 @@ struct ScoreTree: Sendable {
         fileprivate var size: Int32
     }
 
-    /// The node storage, which is paged so that neither growth nor the first change to a copy moves all nodes.
+    /// The node storage. Nodes are kept in pages, so growing the tree or modifying a copy of it doesn't copy all nodes.
     private struct Nodes {
         private var pages: ContiguousArray<ContiguousArray<Node>> = [[Node(score: 0, member: "", size: 0)]]
         private(set) var count = 1

@@ -72,7 +72,7 @@ struct SeededHash: Sendable {
     }
 }
 
-/// SplitMix64: random numbers that are the same for the same seed, so that a command's outcome is a function of its input.
+/// A SplitMix64 generator. The same seed gives the same numbers, which makes commands that use randomness deterministic.
 package struct CommandRandom: Sendable {
     var state: UInt64
 

@@ -28,7 +28,8 @@ final class StreamGroup {
         /// The time of the last delivery, in milliseconds since 1970.
         var time: Int64
         var count: Int64
-        /// The entry's fingerprint, or 0 if only the group's start determines whether the entry is still to be delivered.
+        /// The delivered entry's content hash (`Entry.fingerprint`), or 0 if only the group's start determines whether the entry
+        /// is still to be delivered.
         var fingerprint: UInt64
     }
 
@@ -49,7 +50,8 @@ final class StreamGroup {
     private(set) var pending = EntryIDs()
     private var consumerBytes = 0
 
-    /// Bounds for finding undelivered entries: none is below `searchFrom`, and no entry above `highestRecorded` has a record.
+    /// `searchFrom` and `highestRecorded` bound the search for undelivered entries. No entry below `searchFrom` is undelivered,
+    /// and no entry above `highestRecorded` has a delivery or acknowledgement record.
     var searchFrom = EntryID.least
     private(set) var highestRecorded = EntryID.least
 
@@ -159,7 +161,7 @@ struct EntryIDs {
 
     subscript(index: Int) -> EntryID { EntryID(tree[index].member) ?? .least }
 
-    /// The indices of the ids from `start` to `end`.
+    /// Returns the indices of the IDs from `start` through `end`.
     func positions(from start: EntryID, through end: EntryID = .greatest) -> Range<Int> {
         let first = position(of: start)
         return first..<max(end.next.map(position) ?? count, first)

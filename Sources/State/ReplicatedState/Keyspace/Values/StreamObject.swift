@@ -58,7 +58,7 @@ final class StreamObject {
 
         fileprivate var footprint: Int { words.reduce(64) { $0 &+ $1.count &+ 32 } }
 
-        /// A hash of the entry's words, the same in every release; never 0.
+        /// A nonzero hash of the entry's fields and values, which is the same in every release.
         var fingerprint: UInt64 {
             var hash = StableHash()
             for word in words { hash.combine(word) }
@@ -98,7 +98,7 @@ final class StreamObject {
 
     subscript(index: Int) -> Entry { entries[start + index] }
 
-    /// The index of the first entry whose id is not below this one.
+    /// Returns the index of the first entry whose ID is at least `id`, or `count` if there is none.
     func position(of id: EntryID) -> Int {
         var low = start
         var high = entries.count
@@ -159,8 +159,8 @@ final class StreamObject {
         recomputeLastID()
     }
 
-    /// Recomputes the last id from the explicit one and the last entry. Removed entries don't count, since that would depend on
-    /// the order in which replicas received them.
+    /// Sets `last` to the higher of the explicitly set ID and the last entry's ID. Removed entries are ignored; otherwise the
+    /// result would depend on the order in which a replica received the changes.
     func recomputeLastID() { last = count > 0 ? max(said, self[count - 1].id) : said }
 
     // MARK: Consumer groups
@@ -201,7 +201,7 @@ final class StreamObject {
         removed = (try? reader.signed()) ?? 0
     }
 
-    /// The mutations that recreate the stream, except for its entries.
+    /// Returns the mutations that recreate the stream, except for its entries.
     func metadataMutations(of key: ByteString) -> [Mutation] {
         var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
         if removed != 0 || highestDeleted != .least { all.append(removalCountersMutation(of: key)) }

@@ -98,7 +98,7 @@ enum Value {
         }
     }
 
-    /// The number of elements available to blocked clients.
+    /// The number of elements with which blocked commands, such as BLPOP, can be served.
     var servableElementCount: Int {
         switch self {
         case .integer, .text, .raw, .hash, .set: 0
@@ -334,8 +334,8 @@ package struct KeyspaceSettings: Sendable {
     /// The classes of keyspace events that are published.
     var events: KeyEventClasses = []
 
-    /// This replica's offset within `streamSequenceStep`, which makes its generated stream IDs unique. If 0, there are no other
-    /// writers, and sequence numbers increase by one.
+    /// This replica's offset within `streamSequenceStep`, so that replicas generate different stream IDs. If 0, there are no
+    /// other writers, and sequence numbers increase by one.
     package var streamSequence: UInt64 = 0
     /// The distance between the sequence numbers that one replica generates within a millisecond.
     package static let streamSequenceStep: UInt64 = 1 << 16
