@@ -94,7 +94,7 @@ package enum YAMLDocument {
         }
     }
 
-    /// Decodes UTF-8, and rejects control characters, which YAML doesn't allow and editors don't show.
+    /// Decodes UTF-8. Rejects ASCII control characters other than tabs and line ends, because YAML forbids them and editors hide them.
     package static func validText(_ bytes: [UInt8]) throws(ConfigurationProblem) -> String {
         guard let text = String(validating: bytes, as: UTF8.self) else {
             // Find the invalid line. Lines can be validated separately, because the newline byte is never part of another character.

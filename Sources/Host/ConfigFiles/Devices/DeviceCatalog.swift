@@ -95,7 +95,8 @@ package struct DeviceCatalog {
         return "no CDI file in \(directories.joined(separator: ", ")) describes \(text); \(fix)"
     }
 
-    /// Returns the symlinks that ldconfig would create in the image, copied from the host's: libcuda.so.1 beside libcuda.so.550.78.
+    /// Returns the soname symlinks that ldconfig would create in the image, such as libcuda.so.1 for libcuda.so.550.78. A link is
+    /// returned only if the host has the same link.
     private static func libraryLinks(of mounts: [DeviceEdits.Mount]) -> [DeviceEdits.Mount] {
         func split(_ path: String) -> (directory: String, name: String) {
             let slash = path.lastIndex(of: "/") ?? path.startIndex

@@ -74,7 +74,7 @@ package final class HostCalls {
         return answers
     }
 
-    /// Retries the hosts that have no open call but whose heartbeats are arriving.
+    /// Queries the hosts that have no open call but are considered alive. Does so at most once every 2 s.
     package func retryFailedCalls(_ query: (String) -> HostQuery) {
         guard calls.count < hosts.count, MonotonicTime.millisecondsExcludingSuspend() >= retriesAt else {
             return
@@ -83,7 +83,7 @@ package final class HostCalls {
         for host in hosts where calls[host] == nil && isAlive(host) { start(query(host), at: host) }
     }
 
-    /// Returns at most one event for each host. A call ends with `done` or `failed`.
+    /// Waits up to `milliseconds`, and returns at most one event for each host. A `done` or `failed` event closes the call.
     package func events(of hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)] {
         let hosts = hosts.filter { calls[$0] != nil }
         var polled = hosts.map { Poll.Source.input(calls[$0]!.stream.descriptor) }

@@ -54,14 +54,14 @@ package struct HostPeer {
 package final class HostLink {
     private static let pattern = HandshakePattern(name: "NN", messages: [[.e], [.e, .ee]])
     private static let recordBytes = 60_000
-    /// The timeout for one step of the other side, which may copy or sync a whole volume meanwhile.
+    /// The timeout for a response. It is long because the peer may copy or sync a whole volume before it responds.
     package static let workSeconds = 3_600
     package static let silenceSeconds = 20
 
     package private(set) var stream: FramedStream
     package private(set) var peer: HostPeer!
     private var transport: NoiseTransport
-    /// A reference that keeps alive the workload whose sidecar carries this link.
+    /// A reference to the helper workload whose sidecar carries this link. The reference keeps that workload running.
     private var carrier: AnyObject?
     private let isCaller: Bool
     /// The peer's verified certificates: its issuer's, then its operator key's.
@@ -137,8 +137,8 @@ package final class HostLink {
             in: try receive(atMost: HostLink.recordBytes),
             signing: transport.handshakeHash + [isCaller ? 0 : 1])
         try checkPeer(paths)
-        // Abort when the peer's heartbeats stop, so that a transfer from a lost home host doesn't keep the volume's copy locked
-        // when a failover needs it.
+        // Abort when the peer's heartbeats stop. Otherwise a transfer from a lost home host would keep the volume's copy locked,
+        // and block a failover.
         stream.isPeerAlive = { [host = peer.host] in
             let known = try? DomainHosts.connectIfRunning(paths)?.allHosts()
             return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
@@ -163,7 +163,7 @@ package final class HostLink {
     /// Disables the link's check that the peer is alive, for callers that check this themselves.
     package func stopWatchingPeer() { stream.isPeerAlive = nil }
 
-    /// Returns the certificates in `proofs` whose keys have signed exactly `body`.
+    /// Returns those of the first two certificates in `proofs` whose keys have signed exactly `body`.
     static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
         guard let items = try? CBOR(canonical: proofs).asArray else { return [] }
         return items.prefix(2).compactMap { item in
@@ -211,7 +211,7 @@ package final class HostLink {
 
     package func send(_ message: HostMessage) throws { try send(message.encoded()) }
 
-    /// Receives the peer's next message. Throws if that message is a refusal.
+    /// Receives the peer's next message. Throws if the message is a refusal, or if no valid message arrives in time.
     package func receiveResponse(within seconds: Int = workSeconds) throws -> HostMessage {
         stream.setTimeout(seconds: seconds)
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }

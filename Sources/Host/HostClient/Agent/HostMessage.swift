@@ -14,12 +14,12 @@ package enum HostMessage: Equatable {
         case empty = 2
     }
 
-    /// A volume's home host offers a new snapshot with this digest. The response is `done`, or `morePages`, after which the
-    /// index's `root` follows. `pages` and `blocks` then request its parts, each of which is a separate message. With 0.2.0, the
-    /// whole index is sent instead of the root.
+    /// A volume's home host offers a new snapshot with this digest. The receiver responds with `done`, or with `morePages` to get
+    /// the `root` of the snapshot index. The receiver then requests the rest with `pages` and `blocks`, and gets each part as a
+    /// separate message. Release 0.2.0 exchanges the whole index instead of the root.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
-    /// The home host's volumes still match the snapshot with this digest, at the record's points. A host that stores exactly that
-    /// snapshot adopts the record's time.
+    /// Reports that the home host's volumes still match the snapshot with this digest, at the lineage points in the record. A
+    /// host that stores exactly that snapshot adopts the record's time.
     case unchanged(VolumeRecord, digest: [UInt8])
     /// Asks a volume's home host to update all copies, or only the copy on host `to`. `isLast`: the service has stopped, and is
     /// moving there.
@@ -31,14 +31,14 @@ package enum HostMessage: Equatable {
     /// Asks a volume's future home host to turn its copy from `time`, or a later one, into the volume. `isLoss`: the previous
     /// home host is lost.
     case adopt(volume: String, time: UInt64, isLoss: Bool = false)
-    /// Gives the home host, before a move stops the service, signed orders that restart the service if the final copy fails.
+    /// Gives the home host signed orders before a move stops the service. The orders restart the service if the final copy fails.
     case hold(volume: String, orders: [[UInt8]])
-    /// Asks a host to delete its copy. If the home host's `lineages` are given, only a copy that is an ancestor of them is
-    /// deleted, and any other is set aside.
+    /// Asks a host to delete its copy. If the home host's `lineages` are given, the copy is deleted only if it is an ancestor of
+    /// the home host's data. Otherwise the copy is set aside.
     case drop(volume: String, lineages: [String: Lineage] = [:])
     /// Requests the host's records of volumes and copies. The response is `bytes` with an encoded `HostStatus`.
     case inventory
-    /// Asks which of these paths exist. `bytes` answers with a 1 or a 0 for each.
+    /// Asks which of these paths exist. The response is `bytes` with a 1 or a 0 for each path.
     case findPaths([String])
     /// Asks the home host to accept its current directories as the data of the group's volumes.
     case accept(volume: String, Acceptance)

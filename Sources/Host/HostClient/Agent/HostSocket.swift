@@ -1,4 +1,4 @@
-// Provides mesh sockets to a process that runs outside any workload, because it needs the host's volumes and processes.
+// Provides mesh sockets to a process that must run outside any workload in order to access the host's volumes and processes.
 //
 // A small helper workload creates the sockets behind its sidecar, passes their descriptors back, and runs until the channel is closed.
 
@@ -38,9 +38,9 @@ package final class HostSocket {
         launch = try HostSocket.startAndWait { try HostSocket.launchCaller(of: hosts, paths) }
     }
 
-    /// Returns a connection to one of the hosts, which the caller must close. Child processes may also dial, concurrently.
+    /// Connects to the agent of `host`, and returns a socket that must be closed after use. Child processes may dial concurrently.
     ///
-    /// - Parameter insists: retries until the timeout, for a host that is just starting to listen.
+    /// - Parameter insists: whether to retry until the timeout, for a host that is just starting to listen.
     package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
         try HostSocket.dial(host, over: launch.channel, milliseconds: milliseconds, insists: insists)
     }

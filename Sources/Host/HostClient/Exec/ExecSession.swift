@@ -4,7 +4,7 @@
 //
 //   If this process's standard output is a file or a pipe, the program writes to it directly, bypassing this process.
 //   Any other stream is replaced by a pipe, or with -t by a dedicated pseudo-terminal, and this process forwards the
-//   data. So a workload gets neither a socket of the host nor the terminal of its caller.
+//   data. So a workload gets neither a socket of the host nor the user's terminal.
 
 import CLinuxShims
 import Glibc

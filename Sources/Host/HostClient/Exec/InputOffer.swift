@@ -13,7 +13,8 @@ import HostSupport
 import SystemIO
 
 package final class InputOffer {
-    /// The environment variable with the marker that precedes status reports to a `mesh` at the other end of ssh.
+    /// The environment variable that is set when `mesh` runs through ssh. Its value forms the marker that precedes each `Report`
+    /// on standard error.
     package static let markerVariable: String = "MESH_INPUT_MARKER"
 
     /// The status byte that follows a marker on standard error.

@@ -1,5 +1,5 @@
-// Runs ssh for `mesh exec` with an `InputOffer`. ssh consumes all input that it gets, so it gets a pipe instead, and the `mesh` at
-// the other end reports the program's first read by a marker on standard error.
+// Runs ssh for `mesh exec` with an `InputOffer`. ssh would consume all of standard input, so it gets a pipe instead. The remote
+// `mesh` reports the program's first read with a marker on standard error.
 
 import CLinuxShims
 import Glibc

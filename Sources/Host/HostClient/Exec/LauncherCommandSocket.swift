@@ -1,5 +1,5 @@
-// A connection to the command socket of a named instance's launcher. If several instances match, the one with the lowest number
-// is chosen, and then the oldest.
+// A connection to the command socket of a named instance's launcher. If several instances of the workload match, the one with the
+// lowest number is chosen, and then the oldest.
 
 import Glibc
 import HostSupport

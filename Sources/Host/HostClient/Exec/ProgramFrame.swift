@@ -15,8 +15,8 @@ package enum ProgramFrame: UInt8 {
     /// The program has read from the input that was only offered (`InputOffer`).
     case read
 
-    /// The maximum size of an input frame, and the number of unacknowledged frames. That much fits into the connection's buffers,
-    /// so the two ends can't deadlock.
+    /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data fits into the
+    /// connection's buffers, so the two ends can't deadlock.
     package static let (inputBytes, window) = (32 << 10, 4)
 
     package func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }

@@ -62,8 +62,8 @@ package struct ProgramStreams {
     /// Closes the descriptors created for the program. Call this once the program has received them.
     func close() { for descriptor in made { Glibc.close(descriptor) } }
 
-    /// Returns whether a stream is passed to the program directly. Pipes and regular files are, because they give access to
-    /// nothing else.
+    /// Returns whether a stream is passed to the program directly. That is safe for pipes and for regular files outside procfs,
+    /// sysfs and nsfs, because they give access to nothing else.
     private static func isPassedDirectly(_ stream: Int32) -> Bool {
         var status = stat()
         guard fstat(stream, &status) == 0 else { return false }

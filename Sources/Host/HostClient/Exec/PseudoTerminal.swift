@@ -1,4 +1,4 @@
-// A pseudo-terminal for one program, and the handling of the caller's own terminal.
+// A pseudo-terminal for one program, and the handling of the user's terminal.
 
 import Glibc
 import HostSupport
@@ -24,8 +24,8 @@ package struct PseudoTerminal {
     }
 }
 
-/// The terminal in which the command was started. While a program has its own pseudo-terminal, this one is in raw mode and only
-/// forwards keys.
+/// The terminal in which the user started the command. While the program has a pseudo-terminal, the user's terminal is in raw
+/// mode and only forwards keys.
 package struct CallersTerminal {
     private let descriptor: Int32
     /// The program's pseudo-terminal; nil if the program runs on another host.

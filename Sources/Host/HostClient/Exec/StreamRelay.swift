@@ -32,13 +32,14 @@ struct StreamRelay {
 
     private var awaitsRead: Bool { offer?.offered ?? 0 > 0 }
 
-    /// The poll entry that waits for input on the source. It is disabled while bytes are pending.
+    /// The poll entry that waits for input on the source. It is disabled after the relay has ended, while bytes are pending, and
+    /// while offered input is unread.
     var readPollSource: Poll.Source {
         .input(hasEnded || !waiting.isEmpty || awaitsRead ? -1 : source)
     }
 
-    /// The poll entry that waits until the sink is writable. It is enabled while bytes are pending or the program's first read is
-    /// awaited.
+    /// The poll entry that waits until the sink is writable. It is enabled while bytes are pending, or while `watch` awaits the
+    /// program's first read.
     var writePollSource: Poll.Source { .output(!waiting.isEmpty || awaitsRead && watch != nil ? sink : -1) }
 
     /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read

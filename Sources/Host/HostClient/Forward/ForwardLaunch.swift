@@ -1,5 +1,5 @@
-// The workload behind `mesh forward`: a launcher without a program, which has the caller's identity and publishes ports that lead
-// to the callees.
+// A `mesh-launch` child process that serves a command. For `mesh forward`, the launcher runs no program: it has the identity of
+// the calling workload, and publishes ports that lead to the callees.
 
 import CLinuxShims
 import Glibc
@@ -12,21 +12,22 @@ import Workloads
 package struct ForwardLaunch {
     /// The process id of `mesh-launch`.
     package let process: pid_t
-    /// The channel to the launcher, which accepts sockets on it, and sends one byte when it is ready and one for each unserved client.
+    /// The socket over which listening sockets are passed to the launcher. The launcher sends one byte when it is ready, and one
+    /// for each client that it couldn't serve.
     package let channel: Int32
     /// The standard error of `mesh-launch`.
     package let errorOutput: Int32
     private let lines: [(port: ForwardedPort, line: Publication)]
 
-    /// Starts the launcher in its own process group, so that the terminal's signals go only to `mesh forward`, which then stops
-    /// the launcher.
+    /// Starts the launcher in a separate process group. The terminal's signals then reach only `mesh forward`, which stops the
+    /// launcher itself.
     package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths)
         throws(CommandError)
     {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
         let lines: [(port: ForwardedPort, line: Publication)] = ports.enumerated().map { index, port in
-            // Assign a placeholder number to a listener that isn't a host port, because each publication needs one.
+            // Each publication needs a port number, so make one up for a listener that isn't bound to a host port.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
                 port,
@@ -37,7 +38,8 @@ package struct ForwardLaunch {
         try self.init(words, lines: lines, in: paths)
     }
 
-    /// Starts mesh-launch with any options under which it signals readiness on its standard input, and exits when that channel closes.
+    /// Starts `mesh-launch` with `options`. The options must make the launcher signal readiness on its standard input, and exit
+    /// when that socket is closed.
     init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
         throws(CommandError)
     {
@@ -48,7 +50,7 @@ package struct ForwardLaunch {
             throw CommandError(
                 "cannot create a socket pair or pipe: \(errorText(errno))", fix: "raise the open file limit")
         }
-        // Make the launcher's end blocking, so that it waits if the pipe is full.
+        // Make the launcher's end of the pipe blocking, so that the launcher waits if the pipe is full.
         _ = fcntl(pipe[1], F_SETFL, 0)
         defer {
             close(ends.1)
@@ -63,7 +65,7 @@ package struct ForwardLaunch {
     private static func spawn(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(CommandError) -> pid_t {
-        // Start in `/`, because the caller's directory may be invisible to workloads.
+        // Start in `/`, because this process's working directory may be invisible to workloads.
         var start = ChildProcess(
             ["/usr/bin/env", "-C", "/"] + words,
             descriptors: [

@@ -91,8 +91,8 @@ package struct OpenedPort {
         mesh_publish(address.bytes, address.bytes.count, port, 1)
     }
 
-    /// Listens on the first free port from the callee's port upward. A user who may not open low ports gets that port plus 8000,
-    /// such as 8080 for 80.
+    /// Listens on the first free port from the callee's port upward. If the user may not open a port below 1024, adds 8000, which
+    /// turns 80 into 8080.
     private static func listenOnFirstFreePort(_ forwarded: ForwardedPort) throws(CommandError) -> (
         UInt16, Int32
     ) {

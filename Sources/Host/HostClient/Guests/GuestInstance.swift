@@ -10,7 +10,7 @@ package struct GuestInstance {
     package let id: InstanceID
     package let guest: KnownGuest
 
-    /// Returns the guests that this host's node knows, or none if no node is running.
+    /// Returns the guests that this host's node knows, or an empty list if the node can't be queried.
     package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
         // Query only if some host is known to accept guests, because a node of an earlier release would let the query time out.
         guard KnownHosts.saved(paths).values.contains(where: \.acceptsGuests) else { return [] }
@@ -27,7 +27,7 @@ package struct GuestInstance {
 
     /// Returns the guest instances that match `text`.
     ///
-    /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID.
+    /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID with at least four digits.
     package static func named(_ text: String, in paths: MeshPaths) -> [GuestInstance] {
         let name: String = MeshNames.replacingUnderscores(text)
         return all(in: paths).filter {

@@ -15,7 +15,7 @@ package struct DomainManagers {
     let problem: Finding?
     let revoked: Set<[UInt8]>
 
-    /// Fails if there is no trust domain yet. `hosts` is empty if no node is running.
+    /// Returns nil if there is no trust domain yet. `hosts` is empty if the node can't be queried.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         guard let files = try TrustFiles(paths) else { return nil }
         self.files = files
@@ -71,7 +71,8 @@ package struct DomainManagers {
         .remainingWaits(for: roster)
     }
 
-    /// Advice for a domain without a reachable manager. Nil if a manager responds, or the root key is stored offline.
+    /// Advice for a domain without a reachable manager. Nil if this host is a manager or has a `problem`, a manager responds, the
+    /// root key is stored offline, or no lost host is known.
     package var takeoverAdvice: String? {
         // Don't advise a takeover if this host has a problem itself, because the managers may be running and refusing it.
         guard problem == nil else { return nil }

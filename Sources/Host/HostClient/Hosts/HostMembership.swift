@@ -1,4 +1,5 @@
-// Checks whether this machine is still a host of its domain, for commands that would otherwise show a domain without problems.
+// Checks whether this machine is still a host of its domain. Without this check, commands on an excluded host would report a
+// healthy domain.
 
 import HostSupport
 import Identity
@@ -17,7 +18,8 @@ package enum HostMembership {
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// Returns the reason why this host can't run workloads, with its remedy, or nil if there is none.
+    /// Returns a finding if this host is excluded from the domain, or if its certificate is invalid and must be renewed with a
+    /// join token. Otherwise returns nil.
     package static func problem(_ paths: MeshPaths) -> Finding? {
         if let dismissal = dismissal(paths) {
             return .bad("host", dismissal.problemDescription, fix: dismissal.fix)

@@ -11,7 +11,7 @@ import Workloads
 package enum ImageHost {
     package static let prefix = "images-"
 
-    /// Returns this host's name in the domain, or nil if it hasn't joined one.
+    /// Returns the host name in this host's issuer certificate, or nil if there is no such certificate.
     package static func ownName(_ paths: MeshPaths) -> String? {
         guard let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer, case .host(let host)? = issuer.subject
         else {
@@ -20,7 +20,7 @@ package enum ImageHost {
         return host
     }
 
-    /// Starts the image server as a managed workload. Errors are ignored.
+    /// Starts the image server as a managed workload, unless that workload exists. Errors are ignored.
     package static func startServer(_ runner: RunnerClient) {
         let paths = runner.paths
         guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),

@@ -8,7 +8,7 @@ import Workloads
 
 /// Sends requests about other hosts to this host's certificate issuer.
 package enum IssuerLink {
-    /// Sends a request to the issuer. Waits up to 5 s for its socket, because a node that has just started opens its own socket
+    /// Sends a request to the issuer. Waits up to 5 s for the issuer's socket, because a new node already accepts connections
     /// while the issuer is still creating the first trust domain.
     package static func send(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000

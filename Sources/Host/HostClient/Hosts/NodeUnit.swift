@@ -6,8 +6,7 @@ import Workloads
 
 package struct NodeUnit {
     private let unit = ServiceUnit("mesh-node.service")
-    /// Whether the node is the system-wide one. That node has its own unit, which restarts it automatically and which this unit
-    /// would stop.
+    /// Whether the node is the system-wide one. A different unit restarts that node automatically, and starting `unit` would stop it.
     private let isShared: Bool
 
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
@@ -19,7 +18,7 @@ package struct NodeUnit {
     ///
     /// - Returns: instructions for the remaining manual step, or nil if there is none.
     package func enable() -> String? {
-        // A node with custom directories is treated as an experiment.
+        // Don't start a node with custom directories at boot, because such a node is usually temporary.
         guard !hasCustomDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "to start the node after a reboot, add this to the host's boot scripts: mesh-node"

@@ -1,4 +1,4 @@
-// Advice and findings about which hosts may operate the domain: for a host that may not, and for a domain in which only one may.
+// Advice for a host that may not operate the domain, and `mesh check` findings about the domain's managers and operators.
 
 import HostSupport
 import Identity
@@ -51,8 +51,8 @@ package enum OperatingHosts {
         }
     }
 
-    /// Reports that this host doesn't take part in deployments yet. An earlier release left the inviting host out until it
-    /// applied something.
+    /// Returns a finding if this host could take part in deployments but doesn't yet. Under an earlier release, the inviting host
+    /// took part only after its first `mesh apply`.
     private static func participationFindings(_ paths: MeshPaths) -> [Finding] {
         guard DomainHosts.canJoinDeployments(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
             let host = ImageHost.ownName(paths)

@@ -1,6 +1,6 @@
-// Checks whether the host that a backup came from is still running. Its node is contacted at its last addresses, and presents its
-// certificate in the second handshake message. The third message is never sent, so that no node mistakes the caller for that
-// host.
+// Checks whether the host that a backup came from is still running. The check starts a handshake with that host's node at its
+// last known addresses, and reads the certificate in the second message. The third message is never sent, so that no node
+// mistakes this process for the original host.
 
 import Glibc
 import HostSupport

@@ -146,7 +146,7 @@ package struct RunningNode {
         return nil
     }
 
-    /// Waits until another host's node is connected.
+    /// Waits until another host's node is connected. Returns false on timeout.
     package func waitForNeighbour(within seconds: Int) throws(CommandError) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while try status().neighbours == 0 {

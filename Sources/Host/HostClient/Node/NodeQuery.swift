@@ -10,7 +10,7 @@ import Workloads
 package struct NodeQuery: ~Copyable {
     package enum ReadResult: Equatable {
         case message(NodeMessage)
-        /// The node closed the connection because it has exited.
+        /// The node closed the connection.
         case end
         case silence
         case malformed
@@ -85,12 +85,12 @@ package struct NodeQuery: ~Copyable {
 }
 
 extension KnownHosts {
-    /// The hosts that this host's node has saved, by name.
+    /// Returns the hosts that this host's node has saved, by name. The result is empty if the file is missing or unreadable.
     package static func saved(_ paths: MeshPaths) -> [String: KnownHost] {
         (try? read(paths)) ?? [:]
     }
 
-    /// Like `saved`, but fails if the file exists and can't be read.
+    /// Returns the saved hosts by name. Throws if the file exists but is unreadable or damaged.
     package static func read(_ paths: MeshPaths) throws(CommandError) -> [String: KnownHost] {
         guard FileStatus(paths.knownHostsFile) != nil else { return [:] }
         let bytes: [UInt8] = try FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)

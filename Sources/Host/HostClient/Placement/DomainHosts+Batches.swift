@@ -1,5 +1,5 @@
-// Sends a batch of deployment orders that the runner applies atomically, and only if its current orders are still those that the
-// author saw.
+// Sends batches of deployment orders. The runner applies a batch atomically, and only if the orders to be replaced are still the
+// expected ones.
 
 import HostSupport
 import Identity

@@ -1,4 +1,5 @@
-// Changes orders outside the planner. Each new order is derived from the last one, and is refused if that order has changed.
+// Changes orders without the planner. Each new order is derived from the current order, and is refused if another command has
+// replaced that order meanwhile.
 
 import AgentLogic
 import HostSupport

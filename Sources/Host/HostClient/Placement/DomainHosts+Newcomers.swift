@@ -11,7 +11,8 @@ import SystemIO
 import Workloads
 
 extension DomainHosts {
-    /// Waits for the first status of each new host that may run workloads, so that a command decides with all hosts and their orders.
+    /// Waits up to 30 s for the first status of each new host that may run workloads, so that a command takes all hosts and their
+    /// orders into account.
     package func waitForNewHosts() throws(CommandError) {
         guard scope == .domain else { return }
         let begin = MonotonicTime.millisecondsExcludingSuspend()
@@ -46,14 +47,15 @@ extension DomainHosts {
         let givenUp = try placedWorkloads().formerStatuses.map(\.host)
         let known = KnownHosts.saved(runner.paths)
         return silent.filter { host in
-            // The workload names that a host may run arrive with its first announcement. The domain's first host has only `*/*`.
+            // A host's first announcement lists the workload names that it may run. The domain's first host lists only `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
                 && (names.allSatisfy { $0 == .everything } || DomainHosts.canJoinDeployments(running: names))
         }
     }
 
-    /// Returns the connected hosts that this host first saw only recently. On a host that has just joined, that is all others.
+    /// Returns the connected hosts that this host first saw within the last 30 s. On a host that has just joined, these are all
+    /// connected hosts.
     private func newHosts() -> [String] {
         let now = Int64(WallTime.currentSeconds()) * 1_000
         return otherHosts().filter { host in

@@ -47,8 +47,8 @@ extension DomainHosts {
             }
             if awaitsOnlyLaunch, let found = try launchedInstances(name, view), found.count >= progress.wanted
             {
-                // Don't wait for predecessors to exit, because they stay until their successors are healthy, which this command
-                // doesn't wait for.
+                // Don't wait for the replaced instances to exit. They run until the new instances are healthy, and this command
+                // doesn't wait for health.
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
                 return try outcome(of: name, running: found, view, &retirement, deadline: deadline)
             }
@@ -133,8 +133,8 @@ extension DomainHosts {
         return failure
     }
 
-    /// Returns the direct or transitive dependency whose home host doesn't start it, if any. Such a workload otherwise looks as
-    /// if it were starting.
+    /// Returns a direct or transitive dependency that is blocked on its home host, if any. A blocked workload would otherwise
+    /// appear to be starting.
     private func pendingDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
         -> PendingWorkload?
     {
@@ -195,7 +195,7 @@ extension DomainHosts {
 
     /// Returns a failure if the deployment can't succeed, or nil to keep waiting.
     ///
-    /// - Parameter hasSettled: whether enough time has passed that a blocked volume probably reflects an examination for this order.
+    /// - Parameter hasSettled: whether the home host has had time to examine the volumes since this order was sent.
     private func failure(
         of name: WorkloadName, _ progress: RolloutProgress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool

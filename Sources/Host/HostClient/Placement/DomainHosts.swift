@@ -122,7 +122,8 @@ package struct DomainHosts {
         return order.signed(by: key.key, certificate: key.certificate)
     }
 
-    /// Resolves a workload name as a user typed it. Returns nil if no workload, or more than one, matches.
+    /// Resolves a workload name as a user typed it. A full name, or a name in the `default` namespace, takes precedence.
+    /// Otherwise returns nil unless exactly one workload matches.
     package func workload(called text: String) throws(CommandError) -> WorkloadName? {
         let names = try placedWorkloads().works.map(\.workload)
         let text = InstanceName(text).workload
@@ -133,7 +134,8 @@ package struct DomainHosts {
         return found.count == 1 ? found.first : nil
     }
 
-    /// Waits until this host has heard from the others, shortly after it begins to take part.
+    /// Waits until the runner knows at least one host's status, and throws after 30 s. If this host has just begun to take part
+    /// in the domain, also waits briefly for the other hosts.
     package func waitUntilSynced() throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !allHosts().isEmpty

@@ -32,7 +32,8 @@ package enum HostDuty {
         try hosts.allHosts().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
-    /// Returns the workloads that still run on a host. For an unresponsive host, returns only those that run nowhere else.
+    /// Returns the workloads that still run on a host. For an unresponsive host, returns only the user's workloads that run
+    /// nowhere else.
     package static func remainingWorkloads(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(

@@ -13,8 +13,8 @@ package struct OperatorKey {
     package let certificate: Certificate
     let bundle: TrustBundle
 
-    /// Returns this host's operator key, or nil if it has none. A host that has the root key creates one automatically, valid for
-    /// all workloads.
+    /// Returns this host's operator key, or nil if it has no valid one. A host that has the root key creates one automatically,
+    /// valid for all workloads.
     package static func loadOrCreate(_ paths: MeshPaths) throws -> OperatorKey? {
         guard let files = try TrustFiles(paths) else { return nil }
         let revoked = StoredPolicies.revokedKeyIDs(paths)
@@ -106,8 +106,8 @@ extension KeyFiles {
         -> SigningKeyPair
     {
         try makeDirectory(paths.policyKeyDirectory)
-        // Lock the directory, because a command and the host agent may both find the key missing, and one would then certify a
-        // key that the other replaces.
+        // Lock the directory, because a command and the host agent may both find the key missing. One process could then certify
+        // a key that the other process replaces.
         let lock: Int32 = open(paths.policyKeyDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         while flock(lock, LOCK_EX) != 0, errno == EINTR {}

@@ -1,4 +1,4 @@
-// The placer's answers as text for users. No decision depends on these texts.
+// Formats the placer's answers as text for users. No decision depends on these texts.
 
 import HostSupport
 import Identity
@@ -149,7 +149,7 @@ extension DomainHosts {
         return kept.map { "ended with \($0.lastEnd)" } ?? "exited on \(instance.host)"
     }
 
-    /// Returns the runner's report of an instance, or nil if the instance is on another host.
+    /// Returns the runner's report of an instance, or nil if the instance is on another host or the runner doesn't list it.
     private func details(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
         guard try placedWorkloads().host == instance.host else { return nil }
         return try runner.listInstances().first { $0.slot == instance.slot }

@@ -25,7 +25,8 @@ package struct StoredAlerts {
         status = read(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
     }
 
-    /// Writes alert conditions to a file that the runner reads. Errors are ignored, because the caller writes again at its next check.
+    /// Writes alert conditions to a file that the runner reads, unless the file is up to date. Errors are ignored, because the
+    /// next periodic check writes the file again.
     package static func write(_ troubles: [AlertCondition], to file: String, _ paths: MeshPaths) {
         let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
@@ -75,7 +76,7 @@ package struct StoredAlerts {
         return found
     }
 
-    /// Returns a finding for each name in a receiver's `for:` filter that matches no workload, and so lets no alert through.
+    /// Returns a finding for each name in a receiver's `for:` filter that matches no workload. Such a name selects no alerts.
     package func unmatchedFilterFindings(_ runner: RunnerClient) -> [Finding] {
         let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
         let names =

@@ -19,7 +19,7 @@ extension Instance {
         directories(in: paths).first { launcherRecord(in: $0)?.process == UInt64(launcher) }
     }
 
-    /// The instance's launcher process and its start time, in milliseconds since 1970.
+    /// Returns the process ID of the instance's launcher, and its start time in milliseconds since 1970.
     static func launcherRecord(in directory: String) -> (process: UInt64, begun: UInt64)? {
         guard let record = try? FileContent.read(directory + "/launch", atMost: 4096),
             let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned
@@ -41,6 +41,6 @@ extension Instance {
         return nil
     }
 
-    /// A name that identifies only this instance, such as `shop/web.2`.
+    /// A name that identifies only this instance, such as `shop/web.2`. An instance without a number gets its `label`.
     package var uniqueName: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
 }

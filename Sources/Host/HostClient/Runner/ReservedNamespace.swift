@@ -27,8 +27,8 @@ package enum ReservedNamespace {
         }
     }
 
-    /// Returns the users' workloads in the reserved namespace. mesh's own workloads come from no file, or open the ports of
-    /// another workload.
+    /// Returns the users' workloads in the reserved namespace. A workload counts as mesh's own if it has no source file, or is
+    /// the port relay of another workload.
     ///
     /// - Parameter sources: the source file of each workload.
     package static func userWorkloads(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
@@ -58,7 +58,9 @@ package enum ReservedNamespace {
 }
 
 extension WorkloadName {
-    /// Whether listings omit this workload.
+    /// Returns whether listings omit this workload because it is one of mesh's own.
+    ///
+    /// - Parameter intruders: the users' workloads in the reserved namespace, which stay visible.
     package func isHidden(besides intruders: Set<WorkloadName>) -> Bool {
         IdentityPattern.meshOwn.matches(self) && !intruders.contains(self)
     }

@@ -22,7 +22,7 @@ package final class RevisionWatch {
     }
 
     /// Waits for a change of the runner's state, and returns false on timeout. Returns true immediately if the runner can't be
-    /// watched, so that the caller polls.
+    /// watched, which turns a waiting loop into polling.
     @discardableResult
     package func waitForChange(milliseconds: Int) -> Bool {
         if connection?.awaitInput(milliseconds: max(0, milliseconds)) == false { return false }

@@ -13,7 +13,7 @@ package struct RunnerBootUnit {
 
     /// The steps needed for workloads to return after a reboot; nil if there are none.
     package var advice: String? {
-        // A runner with custom directories is treated as an experiment.
+        // Give no advice for a runner with custom directories, because such a runner is usually temporary.
         guard !hasCustomDirectories else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return
@@ -51,7 +51,7 @@ package struct RunnerBootUnit {
 
     private var hasCustomDirectories: Bool { MeshPaths.areOverridden(by: MeshPaths.ownVariables) }
 
-    /// Whether the unit is enabled, judging by its links in any `.target.wants` directory. `add-wants` follows the alias
+    /// Whether any `.target.wants` directory links to the unit. All are searched because `systemctl add-wants` resolves the alias
     /// default.target, for example to graphical.target.
     private var isEnabled: Bool {
         let directories =

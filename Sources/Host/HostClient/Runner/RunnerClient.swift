@@ -39,7 +39,8 @@ package final class RunnerClient {
     /// request reconnects.
     package func disconnect() { line = nil }
 
-    /// Prevents this process and its children from starting a runner, so that an open web page doesn't restart one that was stopped.
+    /// Prevents this process and its children from starting a runner. Otherwise an open status page could restart a runner that
+    /// the user has stopped.
     package static func forbidStart() { setenv(noStartName, "1", 1) }
 
     private static let noStartName = "MESH_STARTS_NO_RUNNER"
@@ -52,7 +53,8 @@ package final class RunnerClient {
         }
         let hadNode = try NodeQuery(directories.paths) != nil
         let client = try startAndConnect(directories)
-        // Restart the node, because a first runner stops the login session's node and other hosts may be waiting for it.
+        // Restart the node if it has stopped. The first start of a runner stops the login session's node, and other hosts may be
+        // waiting for that node.
         if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNode(directories) }
         return client
     }
@@ -104,7 +106,8 @@ package final class RunnerClient {
         return client
     }
 
-    /// Connects to the runner if there are managed workloads, even if only on the disk; nil otherwise.
+    /// Connects to the runner. If none is running, starts one if workloads or local orders are stored on disk, and otherwise
+    /// returns nil.
     package static func connectIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
         -> RunnerClient?
     {

@@ -1,4 +1,4 @@
-// Reads the deployment orders that this host's runner has accepted directly from disk, so that no runner needs to be running.
+// Reads this host's accepted deployment orders directly from disk, so that the runner needn't be running.
 
 import ConfigFiles
 import HostSupport
@@ -14,7 +14,7 @@ package enum StoredOrders {
             .flatMap { PlacementOrder(accepted: $0) }
     }
 
-    /// Returns the spec that was last applied under this name. A local order takes precedence over the domain's.
+    /// Returns the workload's spec from its local order, else from the domain's order, else from its first instance on this host.
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         OrderScope.allCases.lazy.compactMap { order(PlacementOrder.key(of: name), $0, in: paths)?.spec }.first
             ?? WorkloadSpec.stored(name, in: paths)
@@ -29,12 +29,12 @@ package enum StoredOrders {
         return PlacementOrder.certificate(of: bytes)?.signingKey == key.certificate.signingKey
     }
 
-    /// Returns the images of all current orders, of the previous orders, and of this host's instances.
+    /// Returns the images of the specs that `currentAndPreviousSpecs` returns.
     package static func images(in paths: MeshPaths) -> [ImageDigests] {
         currentAndPreviousSpecs(in: paths).map(\.images)
     }
 
-    /// Returns the specs of all current orders, of the previous orders, and of this host's instances.
+    /// Returns the specs of the current orders, of their previous orders, and of each workload's first instance on this host.
     package static func currentAndPreviousSpecs(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.key(of: name)

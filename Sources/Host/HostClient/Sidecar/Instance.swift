@@ -12,7 +12,7 @@ package struct Instance {
     package let directory: String
     /// The answer to `GET /status`, or why there is none.
     package let status: Result<JSON, AdminFailure>
-    /// Used to look up the instance's number.
+    /// The paths that are needed to look up the instance's `number`.
     package var paths: MeshPaths?
 
     package init(directory: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
@@ -93,8 +93,8 @@ extension Instance {
         return geteuid() == 0 ? own + otherUsersDirectories(paths) : own
     }
 
-    /// Returns the directories of instances that were started with `user: NAME`. No symlink in them is followed, because those
-    /// users control their content.
+    /// Returns the directories of instances that were started with `user: NAME`. Symlinks are rejected, because other users
+    /// control these directories.
     private static func otherUsersDirectories(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return FileBytes.names(in: top).flatMap { user -> [String] in
@@ -159,8 +159,8 @@ extension Instance {
 }
 
 extension Instance {
-    /// Returns the workload that this instance sees at a virtual address, or at the local half of one. The table comes from the
-    /// instance's sidecar.
+    /// Returns the workload that this instance sees at the virtual address `address`, according to the address table that its
+    /// sidecar has stored.
     package func workload(at address: String) -> WorkloadName? {
         guard let address = Instance.parseAddress(address), let table = addressTable else { return nil }
         return table.v4(of: address).flatMap(table.workload(at:))

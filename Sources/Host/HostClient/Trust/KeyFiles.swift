@@ -72,7 +72,8 @@ package enum KeyFiles {
         }
     }
 
-    /// The owner for a new file: the current user, except in the domain of the node that all users share.
+    /// Returns the owner for a new file. That is the current user, unless root writes into the system-wide node's domain
+    /// directory, whose owner is then used.
     private static func owner(of path: String) -> uid_t {
         guard geteuid() == 0, path.hasPrefix(MeshPaths.systemDomain + "/") else { return geteuid() }
         return FileStatus(MeshPaths.systemDomain)?.owner ?? 0

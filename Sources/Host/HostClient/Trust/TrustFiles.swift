@@ -1,4 +1,4 @@
-// The trust domain as its files describe it. None of its keys is ever read here.
+// The trust bundle and this host's issuer certificate, as stored on disk. This type reads no private keys.
 
 import Glibc
 import HostSupport

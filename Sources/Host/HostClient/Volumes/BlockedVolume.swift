@@ -79,7 +79,7 @@ package struct BlockedVolume {
     }
 
     package var advice: [String] {
-        // In these two cases the directory has its marker file, so the right disk is mounted.
+        // With `behind` and `emptied`, the directory has its marker file, so the right disk is mounted.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
             mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []

@@ -48,7 +48,7 @@ extension DomainHosts {
     /// How long to wait for hosts to report their volumes, which usually takes a second or two.
     private static let reportMilliseconds: Int = 5_000
 
-    /// Waits briefly until the status of each live host reflects a change that was already made to its volumes.
+    /// Waits up to 5 s until the status of each live host satisfies `isCurrent`. A timeout isn't an error.
     package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in

@@ -81,7 +81,7 @@ package struct HostLossReport {
         }
     }
 
-    /// Returns the worst outcome for these workloads as one line, or nil if no host's loss affects them.
+    /// Returns the worst outcome for these workloads as one line, or nil if the report has no row for them.
     package func summary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
         let own: [Row] = rows.filter { names.contains($0.line.workload) }
         let ranked: [Row?] = [

@@ -38,7 +38,7 @@ package struct LineageRecords {
         return lineages
     }
 
-    /// Runs `body` while no other process changes these volumes' records or markers.
+    /// Runs `body` with a lock that covers the records and marker files of all volumes in the namespace of `volume`.
     package func withLock<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
         let directory: String = FilePath.directory(of: file(volume))
         try? PrivateDirectory.make(directory, in: paths)

@@ -1,5 +1,5 @@
-// A workload that should run but that no host is running, because its data is on a lost host, or because it must never run twice.
-// It stays listed until an operator decides.
+// A workload that should run but doesn't, with the reason and the user's options. For example, its data is on a lost host, its
+// volume is blocked, or no host is eligible.
 
 import AgentLogic
 import HostSupport

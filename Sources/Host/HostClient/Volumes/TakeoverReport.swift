@@ -23,7 +23,7 @@ package struct TakeoverReport {
         .object(["ready": .bool(isReady), "says": .text(text), "advice": fix.isEmpty ? .null : .text(fix)])
     }
 
-    /// Fails for a group without `takeover`.
+    /// Evaluates the group's readiness for a takeover. Returns nil for a group without `takeover`.
     ///
     /// - Parameter hosts: nil if this host isn't in a domain.
     package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(CommandError) {

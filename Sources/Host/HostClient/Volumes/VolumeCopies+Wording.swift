@@ -17,7 +17,8 @@ extension VolumeCopies {
             ?? "was last in use at an unknown time"
     }
 
-    /// Returns the age that a user must type to accept a copy, rounded up so that it is still valid some minutes later.
+    /// Returns the `--accept-age` value that accepts `copy`. The age is rounded up, because the copy keeps ageing until the user
+    /// runs the command.
     package func acceptAgeArgument(of copy: Copy) -> String {
         guard let age = age(of: copy) else { return VolumeCopies.anyAge }
         if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }

@@ -58,7 +58,7 @@ package struct VolumeRecords {
         if unlink(file(record)) == 0 { Durable.syncDirectoryEntry(file(record)) }
     }
 
-    /// Deletes a volume's records. Called when the volume was deleted, or has content that no deployment order knows of.
+    /// Deletes a volume's record, lineage record and frozen marker file. The records of copies are unaffected.
     package func removeRecords(_ volume: String) {
         unlink(paths.frozenMarkerFile(of: volume))
         LineageRecords(paths: paths).removeRecord(volume)

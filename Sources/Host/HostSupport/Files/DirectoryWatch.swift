@@ -26,7 +26,7 @@ package final class DirectoryWatch {
     package let descriptor: Int32
     private let watchesMaximum: Int
     private var nodes: [Int32: UInt64] = [:]
-    /// The changed names, keyed by the directory's node. An empty name means the directory itself.
+    /// The changed names, keyed by the node number under which their directory is watched. An empty name means the directory itself.
     private var changes: [UInt64: Set<[UInt8]>] = [:]
     private var count = 0
     private var isLost = false
@@ -113,8 +113,8 @@ package final class DirectoryWatch {
 
     // MARK: Mounts
 
-    /// Returns the mounts that contain these paths or are beneath them, because no inotify event reports a new mount. Throws if a
-    /// file system doesn't report all changes.
+    /// Returns the mounts above and beneath these paths. inotify doesn't report new mounts, so they can be detected only by
+    /// comparing such lists. Throws if a file system doesn't report all changes.
     package static func mounts(of paths: [String], in table: [MountTable.Entry]) throws -> [MountTable.Entry]
     {
         let mounts = table.map { (entry: $0, prefix: $0.point == "/" ? "/" : $0.point + "/") }

@@ -1,7 +1,7 @@
-// The SHA-256 of images and executables.
+// Computes the SHA-256 of images and executables.
 //
-// libcrypto's implementation uses the processor's vector or SHA instructions, and libsodium's doesn't. The launcher keeps
-// libsodium's, because it also hashes files after it has entered an image, whose libraries it must not load.
+// libcrypto is preferred because it uses the processor's vector or SHA instructions, and libsodium doesn't. The launcher uses
+// libsodium instead of this type, because it also hashes files after entering an image, where it must not load libraries.
 
 import Glibc
 import Identity

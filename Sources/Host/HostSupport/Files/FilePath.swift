@@ -14,7 +14,7 @@ extension [UInt8] {
 }
 
 extension FilePath {
-    /// Returns an absolute path with its symlinks resolved, as far as the path exists.
+    /// Returns `path` with the symlinks in its longest existing prefix resolved.
     package static func resolved(_ path: String) -> String {
         guard let real = realpath(path, nil) else {
             guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }

@@ -1,5 +1,5 @@
-// An in-memory file for a program that this process starts. It is suitable for secrets, whereas other users can read a command
-// line, and a file on disk outlives a killed process.
+// Passes data to a child program through an in-memory file. This is safe for secrets: other users could read a command line, and
+// a file on disk would outlive a killed process.
 
 import CLinuxShims
 import Glibc

@@ -8,7 +8,7 @@ extension MeshPaths {
     /// Returns the directories of the user who runs this process.
     package static func current() -> MeshPaths { current(without: []) }
 
-    /// Returns whether these environment variables change mesh's directories from those of a systemd unit, which runs without them.
+    /// Returns whether mesh's directories would differ without these environment variables, as they would in a systemd unit.
     package static func areOverridden(by variables: [String]) -> Bool {
         current() != current(without: variables)
     }

@@ -1,4 +1,4 @@
-// Runs each command that prints a secret once, and masks the secrets in this process's messages.
+// Runs the commands that print secrets, caches their output, and masks the secrets in this process's messages.
 //
 // A secret is read from a pipe, so it never appears in an argument. The command retains the terminal, so that it can prompt for a
 // passphrase.
@@ -17,12 +17,12 @@ package enum SecretSources {
     private static let outputs = Mutex<[SecretCommand: [UInt8]]>([:])
     private static let hidden = Mutex<Set<String>>([])
 
-    /// Returns a command's cached output, or nil if it hasn't run.
+    /// Returns a command's output, or nil if none is cached.
     package static func cachedOutput(_ command: SecretCommand) -> [UInt8]? {
         outputs.withLock { $0[command] }
     }
 
-    /// The outputs of all commands that have run.
+    /// All cached outputs, by command.
     package static var all: [SecretCommand: [UInt8]] { outputs.withLock { $0 } }
 
     /// Caches the output of a command that ran on another machine, so that it isn't run here.

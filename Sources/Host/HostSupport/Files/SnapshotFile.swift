@@ -31,7 +31,7 @@ package final class SnapshotFile {
 
     package func child(_ name: String) -> SnapshotFile? { child(Array(name.utf8)) }
 
-    /// Returns the file's first `count` bytes, or all of a shorter file.
+    /// Reads up to `count` bytes from the current file offset, which is the start for a newly opened file. Returns no bytes on failure.
     package func head(_ count: Int) -> [UInt8] {
         (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
     }

@@ -1,6 +1,6 @@
 // Reads and parses a client's request in a sandboxed process that can't open files or sockets, or start programs.
 //
-// The process with the user's rights sees only the result, as canonical CBOR, and trusts it no more than it trusts the client.
+// The parent process, which has the user's rights, sees only the result as canonical CBOR, and treats that result as untrusted input.
 
 import CLinuxShims
 import Glibc
@@ -8,8 +8,8 @@ import Primitives
 import SystemIO
 
 package enum ConfinedParser {
-    /// The maximum size of the parser's result. It exceeds the request limit, because each byte of invalid UTF-8 in the head
-    /// becomes three.
+    /// The maximum size of the parser's result. It exceeds the request limit, because each byte of invalid UTF-8 in the request
+    /// becomes a three-byte replacement character.
     private static let resultBytesMaximum: Int = 8 * HTTPRequest.bytesMaximum
 
     /// Reads and parses a request head in a sandboxed child process.

@@ -19,7 +19,8 @@ extension Socket {
 }
 
 extension ResolvedAddress {
-    /// Resolves a service such as `db.mesh:5432`. A sidecar never changes that address.
+    /// Resolves a service such as `db.mesh:5432` to its IPv4 address. A sidecar never changes the address that it has assigned to
+    /// a name.
     package init?(service: String) {
         let parts = service.split(separator: ":")
         guard parts.count == 2, let port = UInt16(parts[1]),

@@ -27,7 +27,7 @@ package struct ToolRun {
     ///
     /// - Parameters:
     ///   - words: the program's name, which is searched on the PATH, and its arguments.
-    ///   - isShown: whether its standard output goes to this process's standard error, a terminal on which it may draw.
+    ///   - isShown: whether the program's standard output goes to this process's standard error, so that it can show progress there.
     ///   - hasStalled: called every second; the program is killed if it returns true.
     package static func run(
         _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil

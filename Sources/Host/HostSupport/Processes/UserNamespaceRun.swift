@@ -16,8 +16,8 @@ package enum UserNamespaceRun {
         return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }
 
-    /// Like `removeTree`, for files that may belong to subordinate IDs. Only a program that `mesh-launch` starts has those IDs,
-    /// and the launcher of every release can run rm(1), which doesn't follow symlinks either.
+    /// Removes directory trees whose files may belong to subordinate user IDs. Only a program that `mesh-launch` starts can use
+    /// those IDs. rm(1) is used because the launcher of every release can run it, and it doesn't follow symlinks.
     package static func removeTrees(_ paths: [String], staysOnFileSystem: Bool = false) throws(CommandError)
         -> ToolRun
     {
@@ -45,8 +45,8 @@ package enum UserNamespaceRun {
             })
     }
 
-    /// Returns whether the files of these tar archives need more space than is free. Checking for a full disk isn't enough,
-    /// because the tools remove their partial output when they fail.
+    /// Returns whether the files of these tar archives need more space than is free. A full disk can't be detected after a failed
+    /// unpacking, because the tools remove their partial output.
     package static func lacksDiskSpace(for archives: [String], at directory: String) -> Bool {
         var disk = statvfs()
         guard statvfs(directory, &disk) == 0 else { return false }
