@@ -70,8 +70,8 @@ enum Daemon {
     ) -> Never {
         var issuer = started
         let reload = {
-            // Mark the start of the reload before reading the file. A client that requests a reload later may have changed the
-            // file since, and waits for the next one.
+            // Mark the start of the reload before reading the file. A client that requests a reload after this point may have
+            // changed the file again, so that client must wait for the next reload.
             eventLoop.execute { server.value.beginReload() }
             let configuration = NodeConfigurationFile.load(paths)
             eventLoop.execute { server.value.reload(configuration) }

@@ -3,9 +3,10 @@ import Primitives
 
 /// Chooses the one host that a guest stays connected to.
 ///
-/// Each guest ranks the hosts in its own order, which spreads the guests evenly. While disconnected, it dials the hosts in that
-/// order in quick succession, and keeps the first that responds. A new guest knows only the host that invited it, so it tries
-/// once to move to its first choice. It keeps the old connection meanwhile, because the new host may be full.
+/// Each guest ranks the hosts in its own order, which spreads the guests evenly. While disconnected, the guest dials the hosts in
+/// that order in quick succession, and keeps the first that responds. A new guest knows only the host that invited it. Ten
+/// seconds after connecting, a guest therefore tries once to move to its first choice. The old connection stays open meanwhile,
+/// because the new host may be full.
 ///
 /// A host that refuses a guest still completes the handshake. Several short connections in a row therefore pause all dialling.
 struct GuestHostSelector: Sendable {
@@ -17,7 +18,7 @@ struct GuestHostSelector: Sendable {
 
     private static let moveDelay: MonotonicTime.Duration = .seconds(10)
     private static let moveTimeout: MonotonicTime.Duration = .seconds(6)
-    /// The duration below which a connection counts as refused. It exceeds the 5 s for which a host keeps a revoked guest
+    /// A connection that lasts less than this counts as refused. The value exceeds the 5 s for which a host keeps a revoked guest
     /// connected to send it the policy.
     private static let shortConnection: MonotonicTime.Duration = .seconds(8)
     private static let pauseMaximum: MonotonicTime.Duration = .seconds(30)
@@ -32,7 +33,7 @@ struct GuestHostSelector: Sendable {
         return [start, start + Self.moveTimeout].first { now < $0 }
     }
 
-    /// Cancels the pause in dialling. Called when the guest has a new certificate, which hosts may accept.
+    /// Cancels the pause in dialling, for example because hosts may accept the guest's new certificate.
     mutating func endPause() { (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0)) }
 
     private mutating func recordDisconnection(at now: MonotonicTime) {
@@ -48,8 +49,8 @@ struct GuestHostSelector: Sendable {
     mutating func addresses(
         hosts: [KnownHost], seeds: [String], linked: [String: [String]], at now: MonotonicTime
     ) -> [String] {
-        // Skip addresses that a host without guest support also announces. Hosts may share a bridge address, and an earlier
-        // release would list the guest as a host.
+        // Skip addresses that a host without guest support also announces. Hosts may have the same address on their container
+        // networks, and a host of an earlier release would list the guest as a host.
         let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
         let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
             (rank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })

@@ -23,13 +23,13 @@ struct NeighbourSelection: Sendable {
 
     /// Returns the hosts to dial and stay connected to, or nil if this host should connect to all hosts.
     ///
-    /// - Parameter linked: the connected hosts, and for each whether this host chose to dial it.
+    /// - Parameter linked: the connected hosts, and for each whether this host dialled it at an address other than a seed.
     mutating func chooseNeighbours(
         among hosts: [KnownHost], linked: [String: Bool], own: String, at now: MonotonicTime
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
         present = present.filter { now - $0.value < Limits.hostPresenceDuration }
-        // `present` doesn't include this host.
+        // The comparison is `>=` because `present` doesn't include this host.
         guard present.count >= Limits.hostsAllConnected else {
             views = nil
             return nil

@@ -86,6 +86,8 @@ package struct Neighbourhood: Sendable {
     /// The state for dialling a host, if this node runs in a guest container; otherwise nil.
     private var guest: GuestHostSelector?
 
+    /// Creates the state of a host's node.
+    ///
     /// - Parameter chance: a random seed, so that the hosts of a large domain choose different neighbours.
     package init(chance: UInt64 = 0) { few = NeighbourSelection(chance: chance) }
 
@@ -104,7 +106,7 @@ package struct Neighbourhood: Sendable {
         _ link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
-        // A guest uses a different duration, because it avoids a host for being full, and that host may soon have room.
+        // A guest uses a different duration than a host. A guest avoids a host because that host is full, and it may soon have room.
         few.avoid(
             host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }
@@ -114,8 +116,8 @@ package struct Neighbourhood: Sendable {
     /// Returns whether the host is temporarily excluded from being a neighbour.
     package func avoids(_ host: String, at now: MonotonicTime) -> Bool { few.avoids(host, at: now) }
 
-    /// Reconnects after this guest has received a certificate under another root or token, because its host learns of the new
-    /// certificate from a new handshake.
+    /// Reconnects after this guest has received a certificate under another root or token. The host learns of the new certificate
+    /// only from a new handshake.
     package mutating func guestRenewed(at now: MonotonicTime) -> [Effect] {
         guest?.endPause()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
@@ -157,7 +159,8 @@ package struct Neighbourhood: Sendable {
         } + updateDialTargets(at: now)
     }
 
-    /// Sets the addresses to dial that were discovered on the internet, replacing earlier results. Anybody may publish addresses there.
+    /// Replaces the addresses to dial that were discovered on the internet. They are untrusted, because anybody may publish
+    /// addresses there.
     package mutating func setDiscoveredAddresses(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
         let own = Set(ownEndpoints.map { "\($0)" })
         return setCandidates(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
@@ -172,8 +175,8 @@ package struct Neighbourhood: Sendable {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
         if guest != nil { return updateGuestDialTargets(linked: linked, at: now) }
-        // A connection to a seed doesn't count as chosen: every host has dialled the host that invited it, which would otherwise
-        // keep all those connections in a large domain.
+        // Don't count a connection to a seed as a chosen neighbour. Every host dials the host that invited it, so in a large
+        // domain the inviting host would otherwise keep all those connections.
         let chosen = few.chooseNeighbours(
             among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
@@ -190,7 +193,8 @@ package struct Neighbourhood: Sendable {
             }
         }
         updateMissingHosts((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
-        // Add new addresses first, so that a connection that both sources want isn't dropped.
+        // Update the hosts' addresses before the seeds, so that an address that is no longer a seed but is a host's endpoint
+        // stays connected.
         let effects = setCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         updateNeedForSeeds(isLarge: chosen != nil)
         return effects + setCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)

@@ -38,7 +38,7 @@ extension TopicTable {
             .max { $0.expires < $1.expires }
     }
 
-    /// Schedules a probe of a host after either side has closed the last connection to it.
+    /// Schedules a probe of a disconnected host after `Limits.hostReturnDuration`.
     mutating func scheduleProbe(_ host: String, at now: MonotonicTime) {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
@@ -49,8 +49,8 @@ extension TopicTable {
             guard linkedHosts[host] == nil, let word = latestAnnouncement(of: host), now < word.expires else {
                 continue
             }
-            // Clear the lost mark unless a host has reported this one missing, because the mark may date from when the domain was
-            // small.
+            // In a large domain, stop considering the host lost unless some host has reported it missing. The host may have been
+            // marked as lost while the domain was still small.
             if isLargeDomain, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
             effects.append(.seek(host, word.announcement.endpoints.filter { $0 != .nowhere }))
         }

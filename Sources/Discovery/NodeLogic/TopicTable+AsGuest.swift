@@ -29,7 +29,7 @@ extension TopicTable {
         switch message {
         case .guest(.accepted(false)):
             effects.append(.replace(link, because: "the host has no room for more guests"))
-        // Send everything again on `.trust` too, because after its trust bundle changes, the host may accept what it rejected before.
+        // Also resend this guest's state on `.trust`. With its new trust bundle, the host may accept what it rejected before.
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
@@ -63,8 +63,8 @@ extension TopicTable {
         effects += registeredClients.map { .send($0, .guest(.disconnected)) }
     }
 
-    /// Asks the sidecars to announce themselves again, because the guest's previous host is about to publish their deposited
-    /// tombstones.
+    /// Tells the sidecars that the guest is connected to a host, so that they announce themselves again. The previous host is
+    /// about to publish the tombstones that the guest left with it.
     func requestReregistration(_ clients: [Client], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host

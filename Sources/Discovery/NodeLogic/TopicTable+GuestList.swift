@@ -14,7 +14,7 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.arrived(guest))) }
     }
 
-    /// Updates a guest's instances. The guest is listed once it has stated its version.
+    /// Updates a guest's instances, omitting those that it may not run. Neighbours are told only once the guest has sent its version.
     mutating func updateGuestListing(
         _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
     ) {
@@ -24,8 +24,8 @@ extension TopicTable {
         if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
     }
 
-    /// Derives a guest's instances from the tombstones that it has deposited. A guest built from commit `fbf1f80b` doesn't list
-    /// its instances, so only those that it announces are known.
+    /// Derives a guest's instances from the tombstones that it has left with this host. This is for guests built from commit
+    /// `fbf1f80b`, which send no instance list.
     mutating func listInstancesFromTombstones(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in

@@ -19,7 +19,7 @@ extension TopicTable {
         struct Link: Sendable {
             var guest: KnownGuest
             var topics = HostTopicFilter()
-            /// The latest tombstone of each announced instance.
+            /// The tombstone that the guest has left for each of its announced instances, to be published if the guest disappears.
             var deposits: [InstanceID: [UInt8]] = [:]
         }
 
@@ -33,8 +33,8 @@ extension TopicTable {
         /// The earliest time at which tombstones deposited by guests may be published.
         private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
 
-        /// Delays publishing deposited tombstones after this host has lost an address. Guests connected to that address are still
-        /// running, and detect the loss only by a timeout.
+        /// Delays publishing guests' tombstones after this host has lost an IP address. Guests that were connected to that
+        /// address are still running, and need a timeout to detect the loss and reconnect.
         mutating func addressLost(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }

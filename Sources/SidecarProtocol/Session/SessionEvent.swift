@@ -1,6 +1,6 @@
 import Identity
 
-/// An event that the frames of a record produce for the I/O layer. Payload isn't copied: an event gives its range in the
+/// An event that a session reports to the I/O layer. Payload isn't copied: a data event gives the payload's range in the
 /// decrypted record.
 package enum SessionEvent: Sendable {
     indirect case established(SessionPeer)
@@ -21,8 +21,8 @@ package enum SessionEvent: Sendable {
 
 /// The result of sending a payload.
 package enum SendOutcome: Hashable, Sendable {
-    /// `taken` bytes of the payload were accepted, and the rest lacks flow-control credit. `written` bytes were written to the
-    /// output; small payloads wait for `flush`.
+    /// The session accepted `taken` bytes of the payload, and has no flow-control credit for the rest. The session wrote
+    /// `written` bytes to the output. Small payloads are buffered until `flush`.
     case sent(taken: Int, written: Int)
     /// The stream's permit is no longer valid. The stream was reset, and the peer will be notified.
     case notPermitted

@@ -112,7 +112,8 @@ struct ResponderHandshake {
     private var state: HandshakeState
     private let credential: Credential
     private let ciphers: RecordCiphers
-    /// The newest trust bundle. The bundle of a replaced credential isn't used, because it may lack the peer's root.
+    /// The newest trust bundle, which verifies the peer. `credential` may have been replaced, and its older bundle may lack the
+    /// peer's root.
     private let bundle: TrustBundle
     private let offered: MLKEM.KeyPair?
 

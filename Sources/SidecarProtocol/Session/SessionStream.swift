@@ -13,7 +13,7 @@ final class SessionStream {
     var window = ReceiveWindow()
     var hasSentEnd = false
     var hasReceivedEnd = false
-    /// Payload that came before the stream was attached.
+    /// Payload that arrived before the flow was authorized.
     var held: HeldPayload?
 
     init(id: StreamID, isDatagram: Bool, permit: FlowPermit?) {
@@ -119,7 +119,7 @@ struct ReceiveWindow {
     }
 }
 
-/// Tells whether one stream has a session's incoming traffic to itself.
+/// Tracks which stream last received data, to tell whether that stream has been the session's only active one for 100 ms.
 struct StreamArrivals {
     private static let quiet = MonotonicTime.Duration.milliseconds(100)
 

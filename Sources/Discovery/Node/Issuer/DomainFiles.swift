@@ -205,8 +205,8 @@ extension DomainFiles {
             issuerCertificate: certificate, rootKey: rootKey)
     }
 
-    /// Creates the trust directory atomically, by renaming. Leftovers of an interrupted attempt are removed, because they never
-    /// formed a domain.
+    /// Creates the trust directory atomically, by renaming a temporary directory. Any temporary directory of an interrupted
+    /// attempt is removed first; its keys were never used.
     private static func makeTrustDirectory(
         _ paths: MeshPaths, _ files: [(path: String, bytes: [UInt8])]
     ) throws(FileError) {

@@ -9,7 +9,7 @@ import Transport
 
 /// Sends the issuer a notice that the policy file has changed. Must be used on the node's event loop.
 final class IssuerPolicyNotifier {
-    /// The frame that serves as both the notice and its acknowledgement. It carries no data.
+    /// The frame that the node sends when the policy has changed, and that the issuer sends back as an acknowledgement.
     static let frame = CBOR.array([.unsigned(2)]).encoded()
 
     private let path: String

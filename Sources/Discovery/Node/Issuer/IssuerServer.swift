@@ -24,7 +24,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var head: IssuedPolicyHead
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
-    /// The running processes that have made requests. Each is watched once, however many requests it makes.
+    /// The running processes that have made requests. A process with a visible PID is watched once, however many requests it makes.
     private var processes: [ProcessWatch.Token: RequestingProcess] = [:]
     private var tokens: [Int32: ProcessWatch.Token] = [:]
     private var lastProcess: UInt64 = 0
@@ -57,14 +57,14 @@ final class IssuerServer: ServerConnectionDelegate {
         scheduleIdleExit()
     }
 
-    /// Schedules the exit of a guest's idle issuer, to save memory. Every guest has its own issuer, which is needed only twice an
-    /// hour, and the node restarts it for the next connection.
+    /// Schedules the issuer's exit after 3 idle seconds if it serves a guest, to save memory. Every guest has its own issuer,
+    /// which is needed only twice an hour. The node restarts the issuer for the next connection.
     private func scheduleIdleExit() {
         idleTimer?.cancel()
         guard source.isGuest, let socket, socket.connectionCount == 0 else { return }
         let lastNumber: UInt64 = socket.lastNumber
         idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
-            // Exit only if no client has connected since, and the next issuer can restore which processes hold which names.
+            // Exit only if no client has connected in the meantime, and the next issuer can restore the processes' rights from the log.
             guard socket.lastNumber == lastNumber, file.isUpToDate,
                 processes.values.allSatisfy({ $0.startTime > 0 })
             else { return }
@@ -79,8 +79,8 @@ final class IssuerServer: ServerConnectionDelegate {
         file.recordExit(asker.processID, startTime: asker.startTime) { allRights }
     }
 
-    /// Handles process exits that haven't been reported yet. They are reported from another thread, and so may arrive after a
-    /// request from a client that waited for the exit.
+    /// Handles process exits that haven't been reported yet. Another thread reports exits, so a report may arrive after the
+    /// request of a client that waited for that exit.
     ///
     /// - Returns: whether any process had exited.
     private func reapExitedProcesses() -> Bool {
@@ -169,7 +169,8 @@ final class IssuerServer: ServerConnectionDelegate {
         return IssuerGrant.taken
     }
 
-    /// Logs a warning once an hour after 66 % of the issuer certificate's lifetime, because only an operator can get it renewed.
+    /// Logs a warning at most once an hour after 66 % of the issuer certificate's lifetime, because an operator must then get it
+    /// renewed.
     private func warnIfRenewalOverdue(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)
         guard life.isRenewalOverdue(at: now.wall),
@@ -240,7 +241,7 @@ final class IssuerServer: ServerConnectionDelegate {
 }
 
 private enum ProcessStart {
-    /// Returns the process's start time in clock ticks since boot (field 22 of proc(5)'s stat), or nil if there is no such process.
+    /// Returns the process's start time in clock ticks since boot (field 22 of proc(5)'s stat), or nil if that can't be read.
     static func ticks(of processID: Int32) -> UInt64? {
         guard let bytes = FileBytes.read("/proc/\(processID)/stat") else { return nil }
         // Parse from the last closing parenthesis, because the second field (the process name) may contain any character.

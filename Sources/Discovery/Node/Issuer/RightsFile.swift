@@ -10,7 +10,7 @@ struct RightsFile {
     private let path: String
     private var descriptor: Int32 = -1
     private var byteCount = 0
-    /// The rights that are in the log already, by process.
+    /// The rights that are already in the log, keyed by PID.
     private var known: [Int32: SavedRights] = [:]
 
     /// The size in bytes at which the log is compacted by rewriting it.

@@ -9,7 +9,8 @@ struct UserNamesFile {
     private var stamps: [DomainFiles.FileVersion] = []
     private var names = UserWorkloadRules()
 
-    /// Returns the current rules. A file with an error is ignored entirely, and the error is logged.
+    /// Returns the current rules for users' workload names. If /etc/mesh/users has an error, the whole file is ignored and the
+    /// error is logged.
     mutating func current() -> UserWorkloadRules {
         let found = [UserWorkloadRules.path, UserNamesFile.accountsPath].map { DomainFiles.fileVersion($0) }
         guard found != stamps else { return names }
@@ -35,7 +36,8 @@ struct UserNamesFile {
         return accounts
     }
 
-    /// Returns a file's text, or nil if it is missing, unreadable or too large, or if anyone but root can write it.
+    /// Returns a file's text, or nil if the file is missing, unreadable, too large, not owned by root, or writable by its group
+    /// or others.
     private static func read(_ path: String) -> String? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard file >= 0 else {

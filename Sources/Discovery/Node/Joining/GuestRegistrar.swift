@@ -29,7 +29,8 @@ struct GuestRegistrar {
         register.cancel(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
-        // Sign a trial certificate, so that names that don't fit are refused now instead of at each guest's start.
+        // Sign a trial certificate with the longest host name. If the token's workload names don't fit in a certificate, creating
+        // the token fails, instead of each guest's start.
         let longest = TrustRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
@@ -58,7 +59,8 @@ struct GuestRegistrar {
         return try signer.signSharedToken(token, verifier: verifier, addresses: addresses)
     }
 
-    /// Signs a certificate for a guest with any manager's token. The request is verified again, because the node's check isn't trusted.
+    /// Signs a certificate for a guest, whichever manager created the token. The issuer verifies the request again, because it
+    /// doesn't trust the node's check.
     func certify(
         _ request: GuestRequest, by token: SharedGuestToken, revokes: ([UInt8]) -> Bool, at now: WallTime
     )

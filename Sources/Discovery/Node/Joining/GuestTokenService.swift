@@ -55,7 +55,7 @@ final class GuestTokenService {
         if store?.domain != domain { store = GuestTokenStore(domain: domain) }
         updateSecrets()
         let shared: Set<[UInt8]> = Set(store?.records.map(\.terms.id) ?? [])
-        // That build didn't store a token's addresses, so use the default: the manager's own endpoints.
+        // Builds of commit `fbf1f80b` didn't store a token's addresses, so use the default: the manager's own endpoints.
         for secret in secrets where !shared.contains(secret.tokenID) {
             share(secret, addresses: endpoints.map { .endpoint($0) })
         }
@@ -157,8 +157,8 @@ final class GuestTokenService {
 
     // MARK: Guests
 
-    /// Runs `body` once the node has had time to fetch the current policy after startup, because its saved state may predate a
-    /// token's cancellation.
+    /// Runs `body` once the node has had time to fetch the current policy after startup. The policy on disk may predate a token's
+    /// cancellation.
     func afterPolicySync(_ body: @escaping () -> Void) {
         guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
             return body()
@@ -168,7 +168,8 @@ final class GuestTokenService {
 
     /// Verifies a guest's join request and obtains its certificate from a manager.
     ///
-    /// - Parameter reply: receives the response, or nil if the request is malformed.
+    /// - Parameter reply: receives the response, or nil if the request is malformed, the token is unknown, or the node has no
+    ///   trust bundle.
     func admit(_ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void)
     {
         afterPolicySync { [self] in

@@ -74,7 +74,8 @@ struct HostRegistrar {
         case .end(let roots, let host, let keys):
             try managers.removeRoots(roots, of: host, keeping: keys, domain)
         case .renew(let request, let shown):
-            // A host that isn't a manager ignores the request. Neighbors ask every host, because they don't know which one will answer.
+            // A host that isn't a manager ignores the request. The requester asks all its neighbours, because it doesn't know
+            // which will answer.
             guard let signer = HostSigner(domain, at: now.wall) else { break }
             return try renew(
                 request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
@@ -167,7 +168,8 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Returns the names of all hosts that the node has seen, whichever manager admitted them.
+    /// Returns the host names in the node's known-hosts file, whichever manager admitted the hosts. Returns none if that file
+    /// can't be read.
     ///
     /// - Parameter isLeftOut: returns whether to omit the host whose issuer has this key ID.
     private func knownNames(_ domain: IssuerDomain, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
@@ -222,11 +224,11 @@ struct HostRegistrar {
 
     // MARK: This host's own keys
 
-    /// Obtains this host's operator and policy key certificates, or returns a request for another manager. The domain's first
-    /// host signs its own as soon as there are other hosts. Other managers request them first, because hosts of earlier releases
-    /// don't know their roots.
+    /// Obtains this host's operator and policy key certificates, or returns a request to send to another manager. The domain's
+    /// first host signs its own certificates as soon as there are other hosts. Other managers ask first, because hosts of earlier
+    /// releases know only the first host's root.
     ///
-    /// - Parameter isUrgent: whether a manager signs immediately instead of waiting for another one.
+    /// - Parameter isUrgent: whether a manager signs its own certificates immediately instead of waiting for another manager.
     private mutating func obtainOperatingCertificates(
         _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostAdminReply {
@@ -249,8 +251,8 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Returns a renewal request for the issuer certificate once half of its lifetime has passed. A manager that gets no response
-    /// renews its own (`IssuerDomain.needsRenewal`).
+    /// Returns a renewal request if the issuer certificate is due for renewal, and `.done` otherwise or on a guest or the first
+    /// host. A manager that gets no response renews its own certificate (`IssuerDomain.needsRenewal`).
     private func renewalRequest(of domain: IssuerDomain, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
@@ -260,7 +262,8 @@ struct HostRegistrar {
         return .request(request.signed(by: domain.issuerKey))
     }
 
-    /// Installs a renewed issuer certificate. It must be signed by an active root of the local trust bundle, whoever delivered it.
+    /// Installs a renewed issuer certificate. Throws unless the certificate is for this host and is signed by an active root of
+    /// the local trust bundle.
     private func installIssuerCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,

@@ -1,5 +1,5 @@
-// Signs hosts' certificates with a manager's root key. A host that another manager admitted is renewed from the certificate that
-// it presents, with the same name and rights, so losing a manager's register does no harm.
+// Signs hosts' certificates with a manager's root key. If another manager admitted a host, the renewed certificate copies the
+// name and rights from the certificate that the host presents. Losing a manager's register therefore doesn't prevent renewal.
 
 import Identity
 import Primitives
@@ -18,7 +18,8 @@ struct HostSigner {
         self.now = now
     }
 
-    /// Returns `shown` if it is the certificate of this host issuer key and the domain currently trusts it, and otherwise nil.
+    /// Returns `shown` if it is a host's issuer certificate for the key `issuer` and the domain currently trusts it. Otherwise
+    /// returns nil.
     func trustedCertificate(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
@@ -27,8 +28,8 @@ struct HostSigner {
         return shown
     }
 
-    /// Returns a register entry built from the certificate of a host that joined by invitation. A manually signed host must be
-    /// renewed manually and yields nil, unless its root was removed.
+    /// Returns a register entry built from the certificate that a host presents. Returns nil without a host certificate, or if
+    /// the certificate was signed manually and its root wasn't removed; such a certificate must be renewed manually.
     func host(showing shown: Certificate?) -> HostRegister.Host? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRemoved(shown.issuerKeyID)
@@ -50,8 +51,8 @@ struct HostSigner {
             && domain.bundle.root(of: former) != nil
     }
 
-    /// Returns whether this manager should renew `former` now. The root that signed it and the first host's root get some time to
-    /// do so first.
+    /// Returns whether this manager should renew the certificate `former` now. Managers wait for a while, so that the manager
+    /// that signed the certificate, or the first host, can renew it first.
     func mayRenewNow(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
         let roster: ManagerRoster = domain.bundle.roster

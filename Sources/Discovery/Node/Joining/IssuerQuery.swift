@@ -15,7 +15,8 @@ final class IssuerQuery {
 
     /// Creates a request, which `send` sends.
     ///
-    /// - Parameter completion: called once with the response, or with nil on timeout. Not called after `cancel`.
+    /// - Parameter completion: called once with the response, or with nil if the response is malformed or doesn't arrive within
+    ///   10 seconds. Not called after `cancel`.
     init(
         _ order: HostAdminRequest, to path: String, on eventLoop: any EventLoop,
         completion: @escaping (HostAdminReply?) -> Void

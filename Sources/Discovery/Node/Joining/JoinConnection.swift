@@ -9,7 +9,7 @@ import Transport
 final class JoinConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
-    /// A callback that receives the response and its encoded message, or nil if the request is malformed.
+    /// A callback that receives the response and its encoded message, or nil to close the connection without a response.
     typealias Reply = ((answer: JoinAnswer, message: [UInt8])?) -> Void
 
     private let logger: Logger

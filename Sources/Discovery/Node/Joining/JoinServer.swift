@@ -32,7 +32,7 @@ final class JoinServer {
     private let issuerSocket: String
     private let logger: Logger
     private let eventLoop: any EventLoop
-    /// Fires when the next secret is to be removed from the disk.
+    /// The timer that removes the next expiring invitation's secret from the disk.
     private var timer: Scheduled<Void>?
 
     init(_ paths: MeshPaths, logger: Logger, on eventLoop: any EventLoop) {

@@ -47,14 +47,15 @@ struct ManagerRegistrar {
         ).signed(by: key, on: domain.issuerKey)
     }
 
-    /// Adds a statement that identifies this host's root if none does, as happens to the first host after a root rotation.
+    /// Adds a manager statement for this host's own root if the roster has statements but none for that root. This happens to the
+    /// first host after a root rotation.
     func recordOwnRootIfNeeded(_ domain: IssuerDomain) throws {
         guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
         try addToBundle([own], isOwn: true)
     }
 
-    /// Returns a statement in which the first host identifies its own root, so that another manager can remove it. Returns nil if
-    /// one already exists.
+    /// Returns a statement in which the first host identifies its own root, so that another manager can remove that root. Returns
+    /// nil if such a statement exists, or if this host holds no active root of the trust bundle.
     private func ownAdmission(_ domain: IssuerDomain) throws -> ManagerStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
@@ -110,7 +111,7 @@ struct ManagerRegistrar {
         try addToBundle([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
     }
 
-    /// Signs the removal of these roots. The statements that they have signed so far stay valid.
+    /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
     ///
     /// - Parameter keys: the IDs of the keys whose certificates from these roots also stay valid.
     func removeRoots(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain)
@@ -124,7 +125,7 @@ struct ManagerRegistrar {
                 !roster.isRemoved(id)
             else { return nil }
             let signed = roster.statements.filter { $0.signer == id }.map(\.id)
-            // Nothing needs to be kept for a standby, because its root has certified nothing.
+            // A standby's root has certified nothing, so its removal needs no list of keys that stay valid.
             let kept = roster.isActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
             return try ManagerStatement(

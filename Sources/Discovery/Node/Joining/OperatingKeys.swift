@@ -40,7 +40,8 @@ struct OperatingKeys {
         ]
     }
 
-    /// Returns a signed request for a certificate that is missing or past half of its lifetime, or nil if none is needed.
+    /// Returns a signed request for the first operator or policy key certificate that is missing, untrusted or due for renewal.
+    /// Returns nil if there is none, or if this host may not operate the domain.
     func certificateRequest(
         for domain: IssuerDomain, revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
@@ -69,7 +70,8 @@ struct OperatingKeys {
         return nil
     }
 
-    /// Installs a certificate. It must be for a local key and signed by an active root of the trust bundle, whoever delivered it.
+    /// Installs an operator or policy key certificate. Throws unless the certificate is for a key of this host and is signed by
+    /// an active root of the trust bundle.
     func installCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey

@@ -34,7 +34,7 @@ final class CallDispatcher: ServerConnectionDelegate {
 
     /// The sidecars on this host, keyed by process ID.
     private var callees: [Int32: Callee] = [:]
-    /// The processes that are waiting for a callback connection, keyed by the request's number.
+    /// The processes that have asked a peer to connect back to this host, keyed by the request's ID.
     private var awaiting: [CallbackID: (process: Int32, until: MonotonicTime)] = [:]
     private let eventLoop: any EventLoop
     private let changed: () -> Void
@@ -60,7 +60,8 @@ final class CallDispatcher: ServerConnectionDelegate {
 
     /// Registers that a process has announced the static key `key` on a topic.
     ///
-    /// - Returns: the data that a relay needs to recognize its connections, or nil if the key was already registered.
+    /// - Returns: the data that a relay needs to recognize connections to the process, or nil if the key was already registered
+    ///   or the PID is unknown.
     @discardableResult
     func registerKey(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
@@ -84,7 +85,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         }
     }
 
-    /// Records that a process is waiting for the callback connection with this number.
+    /// Records that a process is waiting for a peer to connect back with the ID `number`.
     func expectCallback(_ process: Int32, _ number: CallbackID) {
         let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
@@ -117,7 +118,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         return true
     }
 
-    /// Passes a callback connection to the sidecar that requested it, or aborts it if there is none.
+    /// Passes a connection that a peer has opened on request to the sidecar that asked for it. Aborts the connection if that fails.
     func handOver(_ socket: Int32, _ number: CallbackID) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
         guard let connection, connection.handOver(socket) else { return Socket.abort(socket) }

@@ -17,7 +17,7 @@ final class HostPresence {
     private let announceOnLAN: () -> Void
     private let looked: () -> Void
     private let operatingKeyIDs: () -> [[UInt8]]
-    /// The ids of the keys by which this host may operate the domain, as last announced.
+    /// The IDs of this host's operator and policy keys, as last announced.
     private var keyIDs: [[UInt8]] = []
     private var credential: Credential?
     private var sequence: UInt64 = 0
@@ -25,7 +25,7 @@ final class HostPresence {
     private var timer: Scheduled<Void>?
     /// The topics to which this host's sidecars subscribe.
     private var topics = HostTopicFilter()
-    /// The packed IDs of the latest announcements of the hosts that this host reports as missing. See `KnownHost.missedKey`.
+    /// The hosts that this host reports as missing, as the concatenated IDs of their latest announcements. See `KnownHost.missedKey`.
     private var missed: [UInt8] = []
     private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
     private var topicTimer: Scheduled<Void>?
@@ -79,8 +79,8 @@ final class HostPresence {
         ) { self.monitorAddresses(listening, advertised) }
     }
 
-    /// Announces the host again if its operator or policy keys have changed. When a manager is removed, the keys that hosts have
-    /// announced stay valid.
+    /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The keys
+    /// are announced because the removal of a manager leaves announced keys valid.
     func checkOperatingKeys() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
@@ -96,7 +96,7 @@ final class HostPresence {
             return
         }
         announced = now
-        // Clear the missing hosts, because all hosts have received that report by now.
+        // Report missing hosts only until the next renewal of the announcement.
         missed = []
         announce()
         if !endpoints.isEmpty { announceOnLAN() }
@@ -113,7 +113,7 @@ final class HostPresence {
         announceSoon()
     }
 
-    /// Coalesces frequent changes: only the latest state is announced.
+    /// Announces the host now, or later if the rate limit is exceeded. A delayed announcement carries only the latest state.
     private func announceSoon() {
         guard topicTimer == nil else { return }
         if topicWords.take(at: MonotonicTime.current()) { return announce() }
@@ -155,7 +155,7 @@ extension Limits {
     static let hostEndpointsMaximum = 3
     /// The interval at which the host's own addresses are checked.
     static let addressCheckInterval = MonotonicTime.Duration.seconds(3)
-    /// The rate limit on host announcements other than renewals: the burst size, and the rate per second.
+    /// The rate limit on announcements of changed subscriptions or missing hosts: the burst size, and the rate per second.
     static let topicWordsBurst = 16
     static let topicWordsPerSecond: UInt64 = 4
 }

@@ -158,6 +158,6 @@ private final class LANDiscoveryReader: ChannelInboundHandler {
         heard(Array(unwrapInboundIn(data).data.readableBytesView))
     }
 
-    /// Ignores errors, because an unreadable datagram belongs to some other program.
+    /// Ignores read errors, so that one bad datagram doesn't close the socket.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {}
 }

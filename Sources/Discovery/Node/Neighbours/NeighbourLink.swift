@@ -29,9 +29,9 @@ final class NeighbourLink: ChannelInboundHandler {
     private weak var delegate: (any NeighbourLinkDelegate)?
     private var context: ChannelHandlerContext?
     private var timer: Scheduled<Void>?
-    /// The reason why this side is closing the link, or nil if the other node closed it.
+    /// The reason why this side is closing the link, or nil if this side hasn't closed it.
     private var reason: String?
-    /// Whether `close` was called. If that happens before the connection exists, it is closed as soon as it is established.
+    /// Whether `close` was called. A connection that is still being opened is closed as soon as it becomes active.
     private var isClosing = false
     private(set) var wasEstablished = false
     private var hasHeardClock = false
@@ -143,7 +143,8 @@ final class NeighbourLink: ChannelInboundHandler {
         self.context = nil
     }
 
-    /// The log text for a close by the other node. It gives no cause, because a node tells an unauthenticated peer nothing.
+    /// The reason that is logged when the other node closes the link. The real cause is unknown, because a node tells an
+    /// unauthenticated peer nothing.
     private var remoteCloseReason: String {
         wasEstablished
             ? "closed by the other node"

@@ -43,8 +43,8 @@ extension Neighbours {
     func shareGuestTokens(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
         switch message {
         case .guest(.token(let message)): guestTokens.handle(message, from: neighbour)
-        // Offer the tokens again after the neighbour's trust bundle changes, because it may have refused those of a manager that
-        // it didn't know.
+        // Offer the guest tokens again after the neighbour's trust bundle changes. The neighbour may have refused the tokens of a
+        // manager that it didn't know yet.
         case .trust: guestTokens.offerTokens(to: neighbour)
         default: break
         }

@@ -37,7 +37,7 @@ extension Neighbours {
 
     private static let removal = "the current policy has removed this host"
 
-    /// Disconnects the neighbours that the policy has removed, after a delay that lets them learn of it.
+    /// Disconnects the neighbours that the policy has removed, after 2 seconds so that they can learn of their removal.
     func disconnectRevoked(from revoked: Set<[UInt8]>) {
         for link in links.values where link.isCertifiedByAny(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
@@ -97,12 +97,11 @@ extension Neighbours {
 
     // MARK: Renewing issuers
 
-    /// Requests any due certificates for this host's issuer, operator key and policy key. After half of its lifetime, each must
-    /// be renewed by a root on another host.
+    /// Requests any due certificates for this host's issuer, operator key and policy key, and offers this host's root to the managers.
     ///
-    /// - Parameter neighbour: the newly connected neighbour to ask, or nil to ask all of them.
+    /// - Parameter neighbour: the neighbour to ask, or nil to ask all of them.
     func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
-        // A guest's launcher renews the certificate with the token.
+        // A guest requests nothing here, because its launcher renews the issuer certificate with the guest token.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
             askIssuer(order) { reply in
@@ -116,8 +115,7 @@ extension Neighbours {
         }
     }
 
-    /// Passes a neighbour's renewal request to the local issuer, and sends back any certificate. The neighbour also asks other
-    /// hosts, in case this one has no root.
+    /// Passes a neighbour's renewal request to the local issuer, and sends back the certificate if the issuer signs one.
     func renewIssuer(of neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
         askIssuer(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
@@ -136,7 +134,7 @@ extension Neighbours {
                 self.logger.warning("cannot renew this host's issuer certificate: \(reason)")
             } else {
                 done()
-                // The certificates are requested one after the other.
+                // The operator and policy key certificates are requested one at a time, so request the next.
                 let kind = (try? Certificate(canonical: certificate))?.kind
                 if kind == .placement || kind == .policy { self.renewCertificates() }
             }

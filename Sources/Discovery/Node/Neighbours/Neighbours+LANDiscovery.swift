@@ -16,7 +16,8 @@ extension Neighbours {
             lanAnnouncement.sealed(under: key, salt: HostCredential.randomBytes(LANAnnouncement.saltBytes)))
     }
 
-    /// Returns the LAN discovery socket, opening it on first use. Closes it and returns nil if the config disables LAN discovery.
+    /// Returns the LAN discovery socket, opening it on first use, or nil if it can't be opened. If the config disables LAN
+    /// discovery, closes the socket and returns nil.
     func openDiscoverySocket() -> LANDiscoverySocket? {
         guard configuration.discovers(by: .lan) else {
             discoverySocket?.close()
@@ -45,8 +46,7 @@ extension Neighbours {
 }
 
 extension Limits {
-    /// The rate limit on LAN announcements that are processed, which anyone on the network can send: the burst size, and the rate
-    /// per second.
+    /// The rate limit on processing LAN announcements, which anyone on the network can send: the burst size, and the rate per second.
     static let lanAnnouncementsBurst = 64
     static let lanAnnouncementsPerSecond: UInt64 = 16
 }

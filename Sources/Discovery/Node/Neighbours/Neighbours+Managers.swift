@@ -31,7 +31,8 @@ extension Neighbours {
         guard bundle.roster.removals.contains(where: { bundle.roster.mayForgetRootSoon($0.subject) }) else {
             return
         }
-        // Delay the renewal until the managers have the statements. Otherwise they would leave it to the removed root.
+        // Delay the renewal until the managers know of the removal. Otherwise they would wait for the removed root to renew the
+        // certificates.
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) {
             self.renewCertificates()
             self.credential.renew()
@@ -85,8 +86,8 @@ extension Neighbours {
         }
     }
 
-    /// Returns the IDs of the offered takeovers that this node accepts. A node that has just started accepts none, because it
-    /// hasn't had time to hear from a manager.
+    /// Returns the IDs of the offered statements by which a host takes over as manager, if this node accepts them. A node that
+    /// has just started accepts none, because it hasn't had time to hear from a manager.
     private func acceptedTakeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
         let silence = TestDurations.takeoverSilence / 2
@@ -100,8 +101,8 @@ extension Neighbours {
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)
     }
 
-    /// Periodically reevaluates takeovers. The same timer renews certificates that are too short-lived to wait for the node's own
-    /// renewal.
+    /// Periodically checks again whether to accept a standby's takeover as manager. If the issuer certificate's lifetime is under
+    /// 20 times `Limits.leafLifetime`, the same timer also requests renewals.
     func schedulePeriodicTrustCheck(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)

@@ -22,14 +22,14 @@ struct HostReachability {
     /// Whether each neighbour could connect to this host's port.
     private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
     private(set) var willing: Set<TopicTable.Neighbour> = []
-    /// The endpoint at which a neighbour sees this host, if that isn't one of its own addresses.
+    /// The endpoint at which a neighbour last saw this host, or nil if that was the connection's local address, as it is without NAT.
     var seenAt: Endpoint?
     var relays: [Endpoint] = []
     /// The endpoints of the neighbours that relay connections that this host's sidecars can't make directly.
     var detours: [Endpoint] = []
 
-    /// Whether all neighbours that have tried could connect to this host, or nil if none has tried. A single failure counts,
-    /// because that neighbour represents all hosts outside the local network.
+    /// Whether all neighbours that have tried could connect to this host, or nil if none has tried. A single failure makes this
+    /// false, because other hosts outside the local network would probably fail too.
     var isReachable: Bool? { probes.isEmpty ? nil : !probes.values.contains(false) }
 
     mutating func recordProbe(by neighbour: TopicTable.Neighbour, isReached: Bool) {
@@ -73,8 +73,8 @@ extension Neighbours {
         status.unlinked = unlinkedHosts
     }
 
-    /// Returns the endpoint at which a neighbour accepts connections: the one that this host dialled, or the announced one at the
-    /// address that it connected from.
+    /// Returns the endpoint at which a neighbour accepts connections. For an outbound link, this is the dialled endpoint. For an
+    /// inbound link, it is the neighbour's announced endpoint with the link's source address, if any.
     func endpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
         if link.seed != nil { return link.endpoint }
@@ -92,7 +92,8 @@ extension Neighbours {
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
     ) {
         guard let callee = calls.registerKey(process, topic, key, of: instance) else { return }
-        // Notify all neighbours, because one may agree to relay later, and receives the full list only when it connects.
+        // Notify all neighbours, not only the willing relays. A neighbour may agree to relay later, but it receives the full list
+        // only when it connects.
         for neighbour in established {
             if let link = links[neighbour] { sendRelayedCallees(link, [callee], isAll: false) }
         }
@@ -121,8 +122,8 @@ extension Neighbours {
         relays.fetchConnection(callee, at: endpoint, by: number.firstFlight(of: domain, discoveryKey))
     }
 
-    /// Chooses two relays, so that one may fail. Public addresses are preferred, because relays on this host's private network
-    /// are useless to other hosts.
+    /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and those through which they dial.
+    /// Public addresses are preferred, because hosts outside this private network can't reach the others.
     func chooseRelays() {
         var endpoints: [Endpoint] = []
         let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }

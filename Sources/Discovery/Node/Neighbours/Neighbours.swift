@@ -228,8 +228,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// Handles a change of the trust bundle or of this host's issuer. After a root rotation, all links are closed, so that peers
-    /// reauthenticate and resend their state.
+    /// Handles a change of the trust bundle or of this host's issuer. If only the manager statements have changed, they are
+    /// broadcast. Otherwise all links are closed, so that peers reauthenticate and resend their state.
     func handleTrustChange(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
         credential.renew()
@@ -380,7 +380,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         return link
     }
 
-    /// Removes a seed's links whose channel never became active. There is one for each of its addresses that was tried.
+    /// Removes the links to `seed` whose channel never became active. Dialling creates a link for each address that it tries.
     private func forgetUnconnected(_ seed: String) {
         for link in links.values where link.seed == seed && !link.isConnected {
             links[link.neighbour] = nil
@@ -390,7 +390,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Links
 
     func linkEstablished(_ link: NeighbourLink) {
-        // A removed host keeps its handshake slot, which limits the number of its connections.
+        // A host that was removed from the domain keeps its handshake slot, so that the handshake limit also bounds its connections.
         guard !delegate.isRemoved(link) else { return sendRemovalNotice(to: link) }
         handshakes.remove(link.neighbour)
         guard !isOutdated(link.session.ownIssuer) else {

@@ -11,10 +11,10 @@ import Workloads
 
 enum NodeConfigurationFile {
     enum Outcome: Sendable {
-        /// There is no config file, so this host's node connects to no other hosts.
+        /// There is no config file, and the node isn't in a guest.
         case absent
         case read(NodeConfiguration)
-        /// The compiler's error message, with file and line.
+        /// The config couldn't be loaded. The value is the error message, usually the compiler's, with file and line.
         case invalid(String)
     }
 
@@ -26,7 +26,7 @@ enum NodeConfigurationFile {
         switch outcome {
         case .invalid: return outcome
         case .absent: break
-        // A guest neither listens nor relays, so only these keys apply.
+        // Take only the seeds and the zone from the config file, because a guest neither listens nor relays.
         case .read(let own):
             guest.seeds += own.seeds
             guest.zone = own.zone
@@ -72,8 +72,8 @@ enum NodeConfigurationFile {
         var error: [UInt8]
     }
 
-    /// Runs a command, and returns its status and output. The two streams are read one after the other, which is safe because the
-    /// child writes far less than a pipe holds.
+    /// Runs a command and returns its status and output, or nil if it can't be started. Standard error is read after standard
+    /// output, which is safe because the child's errors are far smaller than a pipe's buffer.
     private static func run(_ words: [String]) -> Child? {
         var (output, error): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
         guard pipe(&output) == 0 else { return nil }

@@ -1,4 +1,4 @@
-// A TCP port at which other hosts connect: their nodes, and joining hosts with an invitation.
+// A TCP port at which other hosts connect: their nodes and sidecars, and joining hosts and guests.
 
 import Glibc
 import Identity

@@ -2,7 +2,7 @@ import Logging
 import Primitives
 import SystemIO
 
-/// Logs at most one refusal a second, because unauthenticated peers can cause refusals.
+/// Logs at most one refused connection a second, so that unauthenticated peers can't flood the log.
 struct RefusalLog {
     private var last: MonotonicTime?
     private var more = 0

@@ -6,8 +6,8 @@ import SystemIO
 import Transport
 
 extension Confinement {
-    /// The system calls allowed to the node. They include exec, for the issuer and the config compiler, which inherit the filter
-    /// and so can't do more than the node.
+    /// The system calls allowed to the node. They include exec, to start the issuer and the config compiler. Child processes
+    /// inherit the filter, and so can't do more than the node.
     package static let nodeCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.processes + SystemCalls.programs + SystemCalls.relaying

@@ -5,9 +5,9 @@ import Glibc
 import SystemIO
 import Transport
 
-/// Starts `mesh-node issuer`. The child inherits its listening socket as descriptor 3, and logs to standard error, a pipe that
-/// the node copies into its own log. The socket outlives the child, so clients that connect while none is running are served by
-/// the next.
+/// Starts `mesh-node issuer`. The child inherits its listening socket as descriptor 3. The child's standard error is a pipe that
+/// the node copies into its own log. The socket outlives the child, so a client that connects while no issuer is running is
+/// served by the next issuer.
 struct IssuerProcess {
     /// The exit code of an issuer that is to be started again only when a client connects.
     static let idleExitCode: Int32 = 75
@@ -17,7 +17,7 @@ struct IssuerProcess {
     private let logPipe: Int32
     private(set) var token: ProcessWatch.Token?
     private var processID: pid_t = 0
-    /// Identifies the watch on the listener while no issuer runs.
+    /// The token of the watch that waits for a client on the listening socket while no issuer is running.
     private(set) var clientToken: ProcessWatch.Token?
 
     /// Creates the handle without starting the process.

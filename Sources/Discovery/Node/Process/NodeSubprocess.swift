@@ -27,15 +27,15 @@ enum NodeSubprocess {
         start.descriptors += zip(descriptors, apart).map { .copy($0, to: $1) }
         start.descriptors += apart.enumerated().map { .copy($1, to: firstDescriptor + Int32($0)) }
         start.descriptors += apart.map { .close($0) }
-        // Unblock signals in the child, because the node has blocked some, including SIGTERM, that must be able to terminate it.
+        // Unblock signals in the child. The child would otherwise inherit the node's signal mask, and SIGTERM couldn't terminate it.
         start.program = "/proc/self/exe"
         start.unblocksSignals = true
         guard let processID = start.spawn() else { throw SystemError("start mesh-node \(name)", code: errno) }
         return processID
     }
 
-    /// Closes all inherited descriptors beyond the expected ones. The child calls this first, because exec doesn't close
-    /// everything that the node has open.
+    /// Closes all descriptors above those that were deliberately passed to this child process. Exec leaves the node's descriptors
+    /// open unless they are close-on-exec.
     ///
     /// - Parameter count: the maximum number of descriptors passed to the child.
     static func closeDescriptorsBeyond(_ count: Int32) throws(SystemError) {

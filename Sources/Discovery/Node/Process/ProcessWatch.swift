@@ -81,7 +81,7 @@ final class ProcessWatch: Sendable {
         }
     }
 
-    /// Returns whether the process has exited, even if its event hasn't been reported yet.
+    /// Returns whether the process has exited, even if its event hasn't been reported yet. Also true if `token` is no longer watched.
     func hasExited(_ token: Token) -> Bool {
         // Poll while holding the lock, because the descriptor could otherwise be closed and reused.
         state.withLock { state in

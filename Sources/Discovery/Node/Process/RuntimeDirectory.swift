@@ -23,8 +23,8 @@ struct RuntimeDirectory {
         case alreadyRunning
     }
 
-    /// Creates the directories and takes the lock. If a node holds the lock but doesn't respond, it is about to exit, so this
-    /// waits for it. Whoever started this process then finds a running node.
+    /// Creates the directories and takes the lock. A node that holds the lock but accepts no connections is starting or exiting,
+    /// so this waits up to 2 seconds for it, and then throws.
     static func claim(_ paths: MeshPaths) throws(FileError) -> Outcome {
         var directory = RuntimeDirectory(paths: paths)
         // A shared node owns only its subdirectory of the runtime directory.
@@ -82,7 +82,7 @@ struct RuntimeDirectory {
     }
 
     /// Removes the socket files before an idle exit, unless a client has connected in the meantime. A later client finds no
-    /// socket and starts a new node, so none is left waiting in an unserved backlog.
+    /// socket and starts a new node, instead of waiting in a backlog that nobody serves.
     ///
     /// - Returns: false if a connection is waiting, in which case the files are restored. Always false for a shared node.
     func removeSocketsIfIdle(listeners: [(path: String, descriptor: Int32)]) -> Bool {

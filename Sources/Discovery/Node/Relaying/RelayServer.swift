@@ -75,7 +75,8 @@ final class RelayServer {
         changed()
     }
 
-    /// Registers sidecars of a neighbour that may be called through this host. If `isAll` is true, they replace its earlier ones.
+    /// Registers a neighbour's sidecars as reachable through this relay. If `isAll` is true, `new` replaces that neighbour's
+    /// earlier list.
     func registerCallees(_ new: [RelayedCallee], isAll: Bool, of neighbour: TopicTable.Neighbour) {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
@@ -104,8 +105,8 @@ final class RelayServer {
 
     // MARK: Relaying connections
 
-    /// Relays a connection whose first handshake message, still unread, is for a sidecar on another host. Aborts it if no callee
-    /// matches.
+    /// Relays a connection whose first handshake message, still unread, is for a sidecar on another host. Aborts the connection
+    /// if relaying is off, the relay is full, or no callee matches.
     func relay(_ socket: Int32, _ flight: FirstFlight) {
         func callee(among callees: [RelayedCallee]) -> InstanceID? {
             callees.first {

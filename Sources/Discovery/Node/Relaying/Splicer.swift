@@ -108,8 +108,7 @@ private struct SplicerLoop {
     /// The sockets that still had data to forward when their turn ended.
     private var ready: [Int32] = []
     private var events = [mesh_readiness](repeating: mesh_readiness(), count: 64)
-    /// The number of bytes that the rate limit still allows for all connections together. Last refilled at `filledAt`, and may be
-    /// negative.
+    /// The number of bytes that the rate limit still allows for all connections together, as of `filledAt`. May be negative.
     private var allowance: Int64 = 0
     private var filledAt = MonotonicTime.current()
     var rate: UInt64?
@@ -125,7 +124,7 @@ private struct SplicerLoop {
     /// The number of bytes that one direction may forward before yielding to others.
     private static let turnBytes = 1 << 20
     private static let pipesKept = 32
-    /// The number of bytes within 10 ms from which traffic counts as streaming.
+    /// Traffic counts as streaming once the decaying total `lately`, which is reduced every 10 ms, reaches this number of bytes.
     private static let streamBytes = 32 << 10
     /// The number of bytes per loop iteration below which streaming traffic is batched.
     private static let pieceBytes = 48 << 10

@@ -13,7 +13,8 @@ struct DHTNodesFile {
     let path: String
     let logger: Logger
 
-    /// Returns the saved DHT nodes, or none if they were found through other bootstrap names, which may lead to a different DHT.
+    /// Returns the saved DHT nodes. Returns none if the file can't be read, or if it was saved for other bootstrap names, which
+    /// may lead to a different DHT.
     func read(of bootstrap: [String]) -> [DHTEndpoint] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),

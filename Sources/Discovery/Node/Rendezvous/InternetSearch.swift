@@ -35,7 +35,7 @@ final class InternetSearch {
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let facts: () -> SearchInputs?
-    /// Called when the set of discovered endpoints that should be dialled changes.
+    /// Called when the set of discovered endpoints that should be dialled may have changed.
     private let changed: () -> Void
     private var bootstrap: [String]
     private var process: RendezvousProcess?
@@ -44,7 +44,7 @@ final class InternetSearch {
     /// The DHT keys whose lookups in the current search haven't finished.
     private var open: [DHTKey: Bool] = [:]
     private var outcome = DHTNode.SearchOutcome()
-    /// The known DHT nodes with which the next search starts, also in a restarted process.
+    /// The known DHT nodes with which the next search starts. If empty, the search starts with the bootstrap nodes.
     private var known: [DHTEndpoint]
     private let file: DHTNodesFile
     private var met: Set<String> = []
@@ -88,7 +88,7 @@ final class InternetSearch {
         schedule()
     }
 
-    /// Brings the next search forward. Called when this host's addresses have changed.
+    /// Brings the next search forward, for example because this host's addresses have changed.
     func searchSoon() {
         plan.scheduleSearchSoon(at: MonotonicTime.current())
         schedule()

@@ -41,7 +41,7 @@ struct RendezvousLoop {
         return outcome == .ready || outcome == .timedOut
     }
 
-    /// Reads and executes commands from the node. Returns false if the node has closed the channel or sent an invalid command.
+    /// Reads and executes commands from the node. Returns false if the channel has closed or failed, or if a command is invalid.
     private mutating func readCommands(using numbers: inout some RandomNumberGenerator) -> Bool {
         let count = recv(RendezvousProcess.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         guard count > 0 else { return count < 0 && (errno == EAGAIN || errno == EINTR) }

@@ -11,7 +11,7 @@ import Transport
 
 /// A handle to the DHT child process, which exits when its channel closes. Must be used on one event loop.
 final class RendezvousProcess {
-    /// The descriptor number of the control channel in the child process. Its UDP sockets follow.
+    /// The descriptor number of the control channel in the child process. The child's UDP sockets have the next numbers.
     static let channel: Int32 = NodeSubprocess.firstDescriptor
     /// The maximum size of a control message. The longest one lists 64 endpoints.
     static let frameBytesMaximum = 4_096

@@ -3,8 +3,8 @@
 import Primitives
 import Workloads
 
-/// Tracks instance directories, and decides when one may be removed: its sidecar has exited without returning, and its launcher
-/// has exited. Only an instance's own directory under this user's paths is ever removed.
+/// Tracks instance directories, and decides when one may be removed: after both its sidecar and its launcher have exited. A path
+/// is tracked only if it is that instance's own directory under this user's paths.
 struct InstanceDirectories {
     private struct Directory {
         var path: String
@@ -17,14 +17,14 @@ struct InstanceDirectories {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// Starts tracking an instance's directory. Returns false, and leaves it alone, if `path` isn't that instance's directory.
+    /// Starts tracking an instance's directory. Returns false and tracks nothing if `path` isn't that instance's directory.
     mutating func track(_ instance: InstanceID, _ path: String, launcherLives: Bool) -> Bool {
         guard path == paths.instanceDirectory(instance) else { return false }
         directories[instance] = Directory(path: path, launcherLives: launcherLives)
         return true
     }
 
-    /// Records that an instance's sidecar has exited. Returns its directory if it can now be removed.
+    /// Records that an instance's sidecar has exited. Returns the instance's directory if that can now be removed.
     mutating func sidecarExited(_ instance: InstanceID) -> String? {
         directories[instance]?.hasLeft = true
         return takeIfAbandoned(instance)
@@ -35,7 +35,7 @@ struct InstanceDirectories {
         return takeIfAbandoned(instance)
     }
 
-    /// Whether any directory whose sidecar has exited is waiting for its launcher to exit too.
+    /// Whether an instance's sidecar has exited, and the removal of its directory waits for the launcher to exit too.
     var hasPendingRemovals: Bool { directories.values.contains { $0.hasLeft } }
 
     private mutating func takeIfAbandoned(_ instance: InstanceID) -> String? {

@@ -1,5 +1,5 @@
-// The append-only file of instances that have exited. `SavedInstanceRecord` defines its format. Records are appended one at a time,
-// regardless of the file's size.
+// The file in which the node records instances, such as those that have exited. `SavedInstanceRecord` defines its format. Records
+// are appended, and the file is compacted when it has grown too large.
 
 import Glibc
 import Identity
@@ -39,8 +39,8 @@ struct TombstoneFile {
         try FileBytes.replace(paths.nodeMemoryFile, with: bytes, isDurable: false)
         descriptor = open(paths.nodeMemoryFile, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count
-        // Let the file double before the next rewrite, so that each byte is written twice on average, regardless of the number of
-        // records.
+        // Let the file at least double before the next rewrite, so that the average cost of an append doesn't grow with the
+        // number of records.
         byteCountMaximum = 2 * bytes.count + Limits.nodeMemoryBytesAdded
     }
 }

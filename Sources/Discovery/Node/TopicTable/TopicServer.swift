@@ -136,7 +136,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         waitingForReload = []
     }
 
-    /// The problem with the config file, or with applying it; shortened to fit a message.
+    /// The config file's error, or else the errors that prevent listening, shortened to fit in a message. Empty if there are none.
     private var currentConfigurationError: String {
         let problem = configurationProblem.isEmpty ? neighbours?.listenErrors ?? "" : configurationProblem
         return String(problem.prefix(Limits.logLineBytesMaximum / 4))
@@ -254,7 +254,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .dismiss(let guest, let reason): neighbours?.disconnectGuest(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
-            // Signal the main thread to reload, because it may block while the config compiler runs.
+            // Signal the main thread to reload the config, because running the config compiler would block the event loop.
             kill(getpid(), SIGHUP)
         case .invite(let client, let secret, let duration, let addresses):
             guard let neighbours, neighbours.isListening else {
@@ -339,8 +339,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    /// Sends clients the trust bundle's sequence number if it has manager statements. Sidecars get a bundle only with a
-    /// certificate, and renew immediately when they learn of other managers.
+    /// Sends clients the trust bundle's sequence number if the bundle has manager statements. A sidecar gets a new bundle only
+    /// with a new certificate, so this message makes an outdated sidecar renew at once.
     private func sendBundleSequence(to clients: Set<TopicTable.Client>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
@@ -438,7 +438,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // The launcher may still be running, so leave its directory for it or a later launch to remove.
+                // The launcher may still be running, so don't remove the instance's directory. That launcher or a later one will
+                // remove it.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
@@ -487,8 +488,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         exit(0)
     }
 
-    /// Exits if the node's lock or socket files were removed, because clients can no longer find it. Its systemd unit or the next
-    /// sidecar starts a new node, so two never run for long.
+    /// Exits if the node's lock or socket files were removed, because clients can no longer find the node. A new node may be
+    /// started in its place, and the two must not both keep running.
     func exitIfFilesRemoved() {
         guard !directory.hasAllFiles else { return }
         stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
