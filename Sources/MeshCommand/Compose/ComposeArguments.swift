@@ -14,7 +14,8 @@ struct ComposeArguments {
 
     init(_ words: [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        // Parse leading options twice, because docker passes its own options and the word `compose` on to a plugin.
+        // Parse leading options both before and after the word `compose`, because docker passes its own options and that word on
+        // to a plugin.
         for _ in 0..<2 {
             if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
             try parseOptions(&rest, of: ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
@@ -150,8 +151,7 @@ extension ComposeOption {
 }
 
 extension ComposeSubcommand {
-    /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support. Called after a
-    /// top-level mesh subcommand has rejected an option.
+    /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support, or nil otherwise.
     func unsupportedOptionError(among words: [String]) -> CommandError? {
         let known: [ComposeOption] = options
         return words.lazy.filter { $0.hasPrefix("-") && $0 != "-p" }.compactMap { word in

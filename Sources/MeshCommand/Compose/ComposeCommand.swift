@@ -32,7 +32,7 @@ struct ComposeCommand: ParsableCommand {
     /// - Parameter isLinked: whether mesh was invoked through a symbolic link with one of docker's names.
     static func run(_ words: [String], isLinked: Bool = false) throws {
         ExitCodes.followCompose = true
-        // docker requests this metadata from a link in its plugin directory before it runs that link for `docker compose`.
+        // docker runs each program in its plugin directory with this argument first, to get the plugin's metadata.
         guard words != ["docker-cli-plugin-metadata"] else {
             let answer: JSON = .object([
                 "SchemaVersion": .text("0.1.0"), "Vendor": .text("mesh"),
@@ -172,7 +172,7 @@ struct ComposeTranslation {
 
     // MARK: Subcommands delegated to mesh's own commands
 
-    /// Returns the service's `NAMESPACE/NAME`, followed by the instance number if `--index` was given.
+    /// Returns the service's `NAMESPACE/NAME`, followed by the instance number if `--index` was given and isn't 0.
     private func instance(of service: ProjectOutline.Service) -> String {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }

@@ -31,7 +31,8 @@ struct ComposeOption {
         names.sorted { $0.count < $1.count }.map { ($0.count == 1 ? "-" : "--") + $0 }.joined(separator: ", ")
     }
 
-    /// - Parameter names: the option's names, separated by spaces. The raw value of `option` is added unless they include a long name.
+    /// - Parameter names: the option's names, separated by spaces. If there is no long name among them, the raw value of `option`
+    ///   is added as the long name.
     fileprivate init(_ names: String, _ option: RequestOption?, _ effect: Effect, help: String? = nil) {
         let given: [String] = names.split(separator: " ").map(String.init)
         self.names = given.contains { $0.count > 1 } ? given : given + [option?.rawValue].compactMap { $0 }

@@ -36,7 +36,8 @@ struct RecordFormat {
         cells = found.compactMap { $0 }
     }
 
-    /// Parses a template into text and fields. Returns nil if a `{{ }}` action is neither `.FIELD` nor `json .FIELD`.
+    /// Parses a template into text and fields. Returns nil if a `{{ }}` action is unterminated, names an unknown field, or is
+    /// neither `.FIELD` nor `json .FIELD`.
     private static func parts(of template: Substring, fields: [String]) -> [Part]? {
         let pieces: [Substring] = template.split(separator: "{{", omittingEmptySubsequences: false)
         var parts: [Part] = [.text(String(pieces.first ?? ""))]

@@ -61,7 +61,7 @@ struct RunningProject {
         outline.addDeployedServices(specs)
     }
 
-    /// Returns a view of another project, reusing this host's connection and specs.
+    /// Returns a view of another project that reuses this value's runner connection and specs.
     func withProject(_ identity: ProjectIdentity) -> RunningProject {
         var project: RunningProject = self
         project.outline = ProjectOutline(identity)

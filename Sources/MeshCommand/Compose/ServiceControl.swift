@@ -143,8 +143,8 @@ struct ServiceControl {
         return answer
     }
 
-    /// Throws if a service that isn't in the file has volumes, because mesh can't tell whether they are external. For a project
-    /// selected by name, docker compose would remove them too.
+    /// Throws if a deployed service that isn't in the compose file has volumes, because mesh can't tell whether they are
+    /// external. For a project selected by name, docker compose's `down -v` would remove that service's volumes too.
     private func requireKnownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {

@@ -50,7 +50,7 @@ struct ServiceReport {
 
     private func lines(_ texts: [String]) -> String { texts.map { $0 + "\n" }.joined() }
 
-    /// The value of `--filter KEY=VALUE`.
+    /// Returns the value of `--filter KEY=VALUE`, or nil without that option. Throws if the filter has another key.
     private func filterValue(_ key: String) throws(CommandError) -> String? {
         guard let text = request.value(.filter) else { return nil }
         guard text.hasPrefix(key + "=") else {

@@ -59,8 +59,8 @@ struct ServiceRequest {
             ).identity)
     }
 
-    /// Returns the outline of a project selected with `-p` and without `-f`. docker compose reads no file in that case, but mesh
-    /// uses a readable one to learn which volumes aren't external.
+    /// Returns the outline of a project selected with `-p` and without `-f`. docker compose reads no file in that case. mesh does
+    /// read the compose file if it can, to learn which volumes aren't external.
     private static func wholeProject(called name: String, _ request: ProjectRequest) throws -> ProjectOutline
     {
         var whole: ProjectRequest = request

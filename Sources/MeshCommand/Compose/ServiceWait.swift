@@ -67,7 +67,8 @@ struct ServiceWait {
         return CommandOutput(text: "", exitCode: try ServiceWait.exitCode(of: container))
     }
 
-    /// Reports the first exit of each container, until `isEnough` returns true.
+    /// Waits for the containers to exit or restart, and calls `isEnough` with each one's exit code. Returns once `isEnough`
+    /// returns true, or all have exited.
     private func watchExits(_ containers: [ServiceContainer], isEnough: (ServiceContainer, Int32) -> Bool)
         throws
     {

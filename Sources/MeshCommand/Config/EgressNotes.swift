@@ -10,7 +10,9 @@ import SystemIO
 import Workloads
 
 enum EgressNotes {
-    /// Throws if an `egress` entry can't have any effect. A launch ignores such entries instead, for backward compatibility.
+    /// Validates the `egress` entries, and throws if one can never match. In contrast, a launch ignores such entries, for
+    /// backward compatibility.
+    ///
     /// - Returns: a note for each missing `egress` entry.
     static func check(
         _ compiled: CompiledConfiguration, file: String

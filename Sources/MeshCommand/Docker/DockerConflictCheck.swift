@@ -1,5 +1,5 @@
-// Rejects commands that would succeed in mesh even though the containers or data that they refer to are elsewhere, usually in the
-// local docker engine.
+// Rejects a command if the containers or data that it refers to are outside this mesh project, usually in the local docker
+// engine. Such a command would otherwise succeed without the intended effect.
 
 import Applications
 import Deployments
@@ -16,7 +16,8 @@ struct DockerConflictCheck {
 
     init(_ request: ProjectRequest) { self.request = request }
 
-    /// A client for the docker engine, or nil unless docker's settings select a local engine that this user can access.
+    /// A client for the docker engine. Nil with `--ignore-docker`, or unless docker's settings select a local engine that this
+    /// user can access.
     var client: DockerClient? {
         guard !request.has(.ignoreDocker),
             let socket = try? DockerSettings().endpoint().socket,
@@ -35,8 +36,8 @@ struct DockerConflictCheck {
         }
         guard existing.allSatisfy(isStopped) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
-        // For `restart`, count stopped containers too, because it starts them. Ignore them if the project has been in mesh,
-        // because they are then leftovers.
+        // For `restart`, count docker's stopped containers too, because `restart` would start them. Ignore them if the project
+        // has ever been applied in mesh, because they are then leftovers.
         let countsStopped: Bool =
             request.verb == .restart && existing.isEmpty
             && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil

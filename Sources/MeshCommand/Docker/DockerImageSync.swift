@@ -32,8 +32,7 @@ struct ImageFacts {
     func verdict(against own: ImageFacts?, isChanged: Bool = false) -> ImportDecision {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
-        // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen the
-        // other one.
+        // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen mesh's image.
         return isChanged || max(created, named ?? 0) > own.named ?? 0
             ? .take : created > own.created ? .warn : .keep
     }

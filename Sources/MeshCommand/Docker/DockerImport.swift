@@ -307,6 +307,8 @@ struct DockerImport {
     // MARK: Rollback
 
     /// Stops mesh's services and then restarts docker's, in that order, because both would write to the same bind mounts.
+    ///
+    /// - Returns: a description of the outcome, or nil if docker's project wasn't stopped.
     mutating func rollBack(_ workloads: [WorkloadName]) -> String? {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
@@ -314,7 +316,8 @@ struct DockerImport {
             try executor.run(.change(.stop, WorkloadSelection(workloads)))
             try? engine.removeTemporaries()
             try record.undo(by: engine.docker, among: containers)
-            // Mark the project as ejected, so that mesh's `docker` links don't serve its stopped services and outdated copies.
+            // Mark the project as ejected, so that mesh passes `docker` commands for it on to docker instead of acting on the
+            // stopped services and outdated copies.
             let projects = KnownProjects(paths)
             var notes: KnownProjects.LocalMetadata = projects.notes(on: namespace)
             notes.isEjected = true

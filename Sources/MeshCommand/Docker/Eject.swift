@@ -114,7 +114,7 @@ struct Eject: Command {
         if compose.projectName != nil || file.isExport { words += ["-p", file.plan.project.dockerName] }
         words +=
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
-        // Put the bypass variable directly before `docker`, so that it also takes effect under sudo.
+        // Put the variable that bypasses mesh's `docker` link directly before `docker`, so that it also takes effect under sudo.
         let command: String =
             RealDocker.isComposeLinked && docker.hasSuffix("docker")
                 && docker.dropLast("docker".count).last ?? " " == " "

@@ -23,8 +23,8 @@ enum DockerImageRefresh {
         guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
             return
         }
-        // Update the image's other tags too. Adding a tag refreshes their timestamp, so an outdated one would appear newer than
-        // mesh's image.
+        // Update the image's other tags too. `docker tag` refreshes the timestamp of all of them, so an outdated tag would then
+        // appear newer than mesh's image.
         let names: [JSON] = try command.images.flatMap { try docker.inspectImage($0)?["RepoTags"].list ?? [] }
         try loadIfOutdated(names.compactMap(\.text), paths)
     }

@@ -39,7 +39,8 @@ struct DockerLink {
         {
             try DockerImageRefresh.prepare(for: command, .current())
         }
-        // Restore the original environment, because docker receives its options as typed and must not also find them in variables.
+        // Restore the original environment. docker receives its options as typed, and must not also see the variables that were
+        // derived from them.
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {
             if let value = environment[name] { setenv(name, value, 1) } else { unsetenv(name) }
         }

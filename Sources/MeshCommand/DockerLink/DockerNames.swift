@@ -18,8 +18,8 @@ struct DockerNames {
         let program: String?
         let id: String
         let names: [String]
-        /// Names that may be the container's. A deployment order of an earlier release doesn't distinguish `container_name` from
-        /// the service's other aliases.
+        /// The aliases that may be the container's name. A deployment order of an earlier release doesn't distinguish
+        /// `container_name` from the service's other aliases.
         let doubtfulNames: [String]
 
         func matches(_ text: String) -> Bool { DockerNames.matchesAny(of: names + [id], text) }
@@ -100,7 +100,7 @@ struct DockerNames {
         }
     }
 
-    /// Returns the container with this name or id, if any. Throws if several containers match.
+    /// Returns the container with this name or id, if any. Throws if the containers of several instances match.
     func container(called text: String) throws(CommandError) -> Container? {
         let found: [Container] = containers.filter { $0.matches(text) }
         guard Set(found.map(\.instance)).count > 1 else { return found.first }

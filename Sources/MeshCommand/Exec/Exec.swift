@@ -68,8 +68,8 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// Returns an offer of standard input for the program to read on demand, or nil if none is needed. Input from another host
-    /// needs none, because the agent passes it with `-i`.
+    /// Returns an `InputOffer`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or `-d`, and
+    /// for a request from another host, whose input the agent passes with `-i`.
     func inputOffer() -> InputOffer? {
         interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : InputOffer()
     }
@@ -109,7 +109,7 @@ struct Exec: ParsableCommand {
         order.transfer = getenv(FileTransfer.variableName).flatMap {
             FileTransfer(variableValue: String(cString: $0))
         }
-        // Pass TERM on, so that the program can use the capabilities of the caller's terminal.
+        // Pass TERM on, so that the program can use the capabilities of the user's terminal.
         let kind = tty ? getenv("TERM").map { ["TERM=" + String(cString: $0)] } ?? [] : []
         order.environment = (kind + env).compactMap { variable in
             if variable.contains("=") { return Array(variable.utf8) }
@@ -153,8 +153,7 @@ struct Exec: ParsableCommand {
         Notices.send("note: only one instance of \(whole) gets these files; --all copies them into each\n")
     }
 
-    /// Prints a note if an unqualified name isn't defined by the current directory's project, and resolved to another project's
-    /// workload.
+    /// Prints a note if the user's unqualified name resolved to a workload outside the current directory's project.
     private func noteOtherProject(of found: String) {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
             let project = try? ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")

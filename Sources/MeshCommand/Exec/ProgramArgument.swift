@@ -1,5 +1,5 @@
-// Resolves an argument that names one of a workload's programs, as `mesh ps` lists them below the workload: a service that shares
-// another service's network, or a container of a Pod.
+// Resolves an argument that names one program of a multi-program workload. Such a program is a service that shares another
+// service's network, or a container of a Pod. `mesh ps` lists it below its workload.
 
 import HostClient
 import Identity
@@ -7,7 +7,7 @@ import Workloads
 
 enum ProgramArgument {
     /// Returns the workload and the program that `NAME` or `NAMESPACE/NAME` refers to. Returns nil if a workload has that name,
-    /// or unless exactly one program has it.
+    /// or if no program or several programs have it.
     static func find(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
             !Instance.directories(in: paths).contains(where: {

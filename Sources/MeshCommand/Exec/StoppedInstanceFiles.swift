@@ -1,4 +1,5 @@
-// Implements `mesh cp` for a stopped service: a launch without a program mounts the instance's files, and performs the transfer.
+// Implements `mesh cp` for a stopped service. The launcher mounts the instance's files and performs the transfer, without
+// starting the service's program.
 
 import AgentLogic
 import Glibc
@@ -16,7 +17,7 @@ struct StoppedInstanceFiles {
     @Boxed private var spec: WorkloadSpec
     private let paths: MeshPaths
 
-    /// Nil if the name isn't that of a managed workload, or if an instance of that name runs on this host.
+    /// Returns nil if the name doesn't match exactly one managed workload, or if an instance of that name runs on this host.
     init?(of text: String, _ paths: MeshPaths) throws {
         guard (try? Instance.named(text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)

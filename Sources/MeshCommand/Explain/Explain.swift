@@ -128,8 +128,8 @@ struct Explain: Command {
         return (ends.compactMap { $0 }, silent)
     }
 
-    /// Classifies an address as this host's, on a local link, or remote. Like the user-space stack, this asks the kernel, which
-    /// sends no packets for the lookup.
+    /// Classifies an address as this host's, on a local link, or remote. The user-space stack does the same kernel lookup, which
+    /// sends no packets. A name or an IPv6 address counts as remote.
     private static func scope(of host: String) -> AddressScope {
         guard let address = IPv4Address(host) else { return .elsewhere }
         return switch mesh_address_place(address.number.bigEndian) {

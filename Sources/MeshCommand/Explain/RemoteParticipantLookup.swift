@@ -24,7 +24,8 @@ struct RemoteParticipantLookup {
         ends(in: try reports(about: name))
     }
 
-    /// Returns the running callers with this name, or else a placeholder for each exited workload with this name.
+    /// Returns the running callers with this name. If there are none, returns a participant with the last config of each exited
+    /// workload of this name.
     mutating func callers(_ name: String) throws -> [FlowParticipant] {
         let reports = try reports(about: name)
         let running = ends(in: reports)
@@ -57,7 +58,7 @@ struct RemoteParticipantLookup {
 }
 
 extension FlowParticipant {
-    /// The placeholder instance id of a workload that has exited.
+    /// The instance id that stands for a workload that has exited.
     static let ended = "ended"
 
     init?(told: JSON, _ policy: CompiledPolicy?) {

@@ -123,8 +123,8 @@ struct Forward: ParsableCommand {
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)
-        // The remaining polls for refusals. Poll several times, because a refusal is recorded shortly after its connection
-        // closes, and more often follow.
+        // The number of remaining polls for refusals. Several polls are needed, because a refusal is recorded shortly after its
+        // connection closes, and is often followed by others.
         var looks = 0
         var isTold = false
         while true {

@@ -36,7 +36,8 @@ struct ForwardStatus {
         if let reason = unreachableError(ports) { throw reason }
     }
 
-    /// Returns an error that explains why one of the ports can't be reached now, or nil if all can.
+    /// Returns an error that explains why one of the ports can't be reached now. Returns nil if all can, or if the sidecar
+    /// doesn't answer.
     func unreachableError(_ ports: [ForwardedPort]) -> CommandError? {
         let answers = AdminClient.send(
             ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },

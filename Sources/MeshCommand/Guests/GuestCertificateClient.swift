@@ -15,8 +15,8 @@ struct GuestCertificateClient {
     let bundle: TrustBundle?
     let revoked: Set<[UInt8]>
 
-    /// The delay between connection attempts, in milliseconds. It gives the manager that created the token a head start, so that
-    /// its guests rarely depend on another manager's root.
+    /// The delay between connection attempts, in milliseconds. The delay favours the manager that created the token, so that the
+    /// token's guests rarely depend on another manager's root.
     private static let interval: Int = 250
 
     /// Requests the certificate.

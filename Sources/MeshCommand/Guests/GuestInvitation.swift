@@ -47,8 +47,8 @@ struct GuestInvitation {
         }
     }
 
-    /// Waits until the node has saved the token. The node offers a token to its neighbours before saving it, so it has then been
-    /// shared.
+    /// Waits until the node has saved the token. That implies that the token is shared, because the node offers it to its
+    /// neighbours before saving it.
     private func awaitSharing(of id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try !GuestTokenStore.tokens(paths).contains(where: { $0.terms.id == id }) {

@@ -6,8 +6,8 @@
 //   keep them. Kept tokens are listed in the signed statement that retires the manager's root.
 //
 //   That root has also signed certificates for guests of other tokens. Those guests renew at another manager once the policy
-//   revokes this one, and the removal waits for them before it retires the root. The statement keeps the keys of guests that
-//   haven't renewed only if the manager wasn't stolen, because a thief could have connected such a guest.
+//   revokes this one, and the removal waits for them before it retires the root. The keys of guests that haven't renewed stay
+//   valid only with `--keep-guests`, because a thief of the manager could have connected such a guest.
 
 import Glibc
 import HostClient
@@ -34,7 +34,8 @@ struct GuestRemoval {
     private var late: [KnownGuest] = []
 
     private static let renewalTimeout: Int = 10_000
-    /// The maximum number of guest keys to keep. Each takes space in the trust bundle away from earlier removals.
+    /// The maximum number of guest keys to keep. These keys share limited space in the trust bundle with the IDs kept by earlier
+    /// removals.
     private static let keptGuestsMaximum: Int = 64
 
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
@@ -94,13 +95,14 @@ struct GuestRemoval {
             isConfirmed: isConfirmed)
     }
 
-    /// Waits until the remaining guests have certificates from other managers. Call this after the policy's revocation.
+    /// Waits up to 10 seconds for the remaining guests to get certificates from other managers. Call this after the policy has
+    /// revoked the manager.
     mutating func awaitRenewals() {
         let staying: Set<[UInt8]> = Set(tokens.map(\.terms.id)).subtracting(revokedIDs)
         let ownIDs: Set<[UInt8]> = Set(own.map(\.terms.id))
         func isLate(_ guest: KnownGuest) -> Bool {
-            // If the guest's host runs an earlier release and doesn't report the guest's root, assume the root of the token's
-            // manager, as is usual.
+            // A host on an earlier release doesn't report its guests' roots. In that case, assume the usual one: the root of the
+            // manager that created the token.
             staying.contains(guest.tokenID)
                 && (guest.rootKeyID.isEmpty
                     ? ownIDs.contains(guest.tokenID) : roots.contains(guest.rootKeyID))

@@ -3,7 +3,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-/// A guest token in its text form: `CODE`, or `CODE#at=ADDRESS,…` if it has more addresses than the code can hold.
+/// A guest token in its text form: `CODE`, or `CODE#at=ADDRESS,…` if there are more addresses than `CODE` can hold.
 ///
 /// In a token file, guests built from commit `fbf1f80b` treat the extra addresses as a comment.
 struct GuestToken: Equatable {
@@ -44,8 +44,8 @@ struct GuestToken: Equatable {
                 ? "" : Self.marker + furtherAddresses.map(\.description).joined(separator: ","))
     }
 
-    /// Returns the addresses for a new token: this host's own, then one for each other manager. Non-managers fill any space left
-    /// in the code.
+    /// Returns the addresses for a new token: this host's own, then one for each other manager. Non-managers are added while
+    /// there are fewer than `Limits.invitationEndpointsMaximum` addresses.
     static func addresses(own: [JoinToken.Address], others: [KnownHost], isManager: (KnownHost) -> Bool)
         -> [JoinToken.Address]
     {
