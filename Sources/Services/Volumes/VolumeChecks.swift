@@ -65,7 +65,7 @@ package enum VolumeChecks {
     }
 
     /// Reports services that an interrupted restore or eject may have left stopped. Within the first minute this is only a note,
-    /// because a move pauses them for seconds.
+    /// because a move also pauses services for a few seconds.
     private static func pausedServiceFindings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
@@ -186,8 +186,8 @@ package enum VolumeChecks {
             "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"
             + (RestoreCheck.all(of: group, paths).isEmpty
                 ? ", startup not tested" : ", startup tested \(ago(state.startTime))")
-        // Check for a missing repository now, because the next backup may be a day away. A backup whose disk vanished midway has
-        // recorded a different cause.
+        // Check for a missing repository now, because the next backup may be a day away. Check this first, because a backup whose
+        // disk vanished midway has recorded a misleading cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
             FileStatus(settings.repository + "/config") == nil,

@@ -1,14 +1,14 @@
-/// Splits a command string into words, as docker compose does. Unlike a shell, it removes backslashes inside double quotes too,
-/// and reads `\n` and `\t` as newline and tab.
+/// Splits a command string into words, as docker compose does. Unlike a shell, the splitter removes backslashes inside double
+/// quotes too, and reads `\n` and `\t` as newline and tab.
 package struct CommandWords {
     package private(set) var words: [String] = []
     /// The first unquoted shell operator, such as `;`. Operators are treated as ordinary text.
     package private(set) var firstOperator: Unicode.Scalar?
 
-    /// Splits `text` into words. Returns nil if a quote isn't closed.
+    /// Splits `text` into words. Returns nil if a quote isn't closed or the text ends with an escaping backslash.
     package static func split(_ text: String) -> [String]? { CommandWords(text)?.words }
 
-    /// Returns nil if a quote isn't closed.
+    /// Returns nil if a quote isn't closed or the text ends with an escaping backslash.
     package init?(_ text: String) {
         var word: String?
         var quote: Unicode.Scalar?

@@ -1,10 +1,10 @@
 // Merges compose values, either from two files of one project or from a service and the service that it extends.
 //
 // Mappings are merged key by key, lists are concatenated, and any other value replaces the earlier value. The sets below list the
-// exceptions that compose defines.
+// main exceptions that compose defines.
 //
-// `!reset` and `!override` tags remain in a result until `strippingMergeTags` removes them, because a service that extends another also
-// overrides its own definition in earlier files.
+// `!reset` and `!override` tags remain in a result until `strippingMergeTags` removes them, because a service that extends
+// another service also overrides its own definition in earlier files.
 
 enum ComposeMerge {
     /// The keys that accept either a list of `NAME=value` or a mapping, with their separators. Paths are relative to a service or
@@ -154,7 +154,7 @@ enum ComposeMerge {
 
     // MARK: Lists
 
-    /// Removes duplicates: the later entry wins, at the position of the first.
+    /// Removes duplicate list entries. The last duplicate wins, at the position of the first.
     static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
         var found: [ComposeValue] = []
         var positions: [String: Int] = [:]
@@ -173,7 +173,7 @@ enum ComposeMerge {
         return found
     }
 
-    /// The key by which duplicate entries are recognized; nil if each entry is distinct.
+    /// Returns the key by which duplicates of `item` are recognized, or nil if `item` is never treated as a duplicate.
     private static func deduplicationKey(_ item: ComposeValue, _ key: String) -> String? {
         switch key {
         case "volumes", "devices": return item["target"]?.text ?? item.text.map(mountTarget)

@@ -5,20 +5,20 @@ import Primitives
 import Workloads
 
 struct ComposeNames {
-    /// A service as seen by the other services in its networks. Computed once, because each of them needs it.
+    /// A service as seen by the other services in its networks. Computed once and shared, because each of those services needs it.
     final class Member {
         let call: WorkloadConfiguration.Call
         let accept: WorkloadConfiguration.Accept
         /// The service's name in the file, in lower case.
         let key: String
-        /// The service's name in the file, if it needs an alias. Nil if it matches the workload's name, which already resolves in
-        /// any case and with `_` for `-`.
+        /// The service's name in the file, as an alias. Nil if the name is invalid or matches the workload's name, which already
+        /// resolves in any letter case and with `_` for `-`.
         let ownName: NameAlias?
         /// The service's other names: its `container_name` and `hostname`, which apply in every network, and its per-network aliases.
         let others: [(name: NameAlias, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
-            // Skip a name that couldn't be looked up anyway.
+            // Returns nil for a name that couldn't be looked up anyway.
             func known(_ name: String) -> NameAlias? {
                 try? ConfigurationGrammar.nameAlias("\(name)=\(workload)", namespace: workload.namespace)
             }
@@ -38,7 +38,7 @@ struct ComposeNames {
         }
     }
 
-    /// The workload name of each enabled service. A service whose name collides with another's has no entry.
+    /// The workload name of each enabled service. A service has no entry if its name is invalid or collides with an earlier service's.
     private(set) var workloads: [String: WorkloadName] = [:]
     /// The services, in file order.
     private var members: [Member] = []

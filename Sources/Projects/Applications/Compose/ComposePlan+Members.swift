@@ -100,7 +100,7 @@ extension ComposePlan {
                 "\(owner.service) runs no image, so network_mode can't share its network",
                 fix: "connect to it by name instead of localhost")
         }
-        // Reject an owner that looks like a VPN, because the services that share its network would silently bypass its tunnel.
+        // Reject a network owner that looks like a VPN, because the services that share its network would silently bypass its tunnel.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
             !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
         else {
@@ -185,7 +185,7 @@ extension ComposePlan {
     ) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
-        // Skip the network's owner, which never depends on the services that join it, because Docker rejects that as a cycle.
+        // Skip the network's owner. It never depends on the services that join its network, because Docker rejects that as a cycle.
         for (index, member) in workload.members.enumerated().dropFirst() {
             let inner = member.configuration.needs.filter { moved[$0.workload] == configuration.workload }
             configuration.programs[index].needs =

@@ -57,7 +57,7 @@ package struct ComposePlan {
             var own = ComposeInspection()
             own.inspect(entry.value.entries, by: ComposeKey.service, at: location)
             own.add(service.findings)
-            // For a `pre_start` step, keep only the errors, because its other findings are reported with its parent service.
+            // For a `pre_start` step, keep only the errors, because the step's other findings are reported with its parent service.
             if project.steps.contains(entry.key) { own.removeFindings { !$0.isRefusal } }
             inspection.append(own.findings)
             offers += service.offers + [service.siteSuggestion].compactMap { $0 }
@@ -135,7 +135,7 @@ package struct ComposePlan {
 }
 
 extension ComposeInspection {
-    /// Adds the findings of a key's parser, which replace the table's default findings for the same keys, except rejections.
+    /// Adds the findings of a key's parser. They replace the default findings for the same keys, but existing rejections are kept.
     mutating func add(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         removeFindings { !$0.isRefusal && keys.contains($0.key) }

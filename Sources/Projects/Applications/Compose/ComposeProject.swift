@@ -88,7 +88,7 @@ package struct ComposeProject: Sendable {
             to: try loader.mergedTree(trees), of: identity)
         let (root, steps) = try PreStartSteps.expanded(
             joined.resolvingContainerNames(ofProject: ProjectIdentity.normalized(named)))
-        // Validate `profiles` now, because an invalid value would leave its service without profiles, and so start it.
+        // Validate `profiles` now. An invalid value would leave its service without profiles, and the service would then always start.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
         }

@@ -1,5 +1,5 @@
-// Translates `build:` into buildah options. All paths are made absolute, because buildah resolves relative ones against its
-// caller's directory.
+// Translates `build:` into buildah options. Local paths are made absolute, because buildah resolves relative paths against its
+// working directory.
 
 import Primitives
 import Workloads

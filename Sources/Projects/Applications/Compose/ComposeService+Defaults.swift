@@ -1,5 +1,5 @@
-// Reads `x-mesh` at the top level of a file and on named volumes, which sets data protection defaults for services that don't set
-// their own.
+// Reads `x-mesh` at the top level of a file and on named volumes. These settings are the data protection defaults for services
+// that don't set their own.
 
 import Workloads
 

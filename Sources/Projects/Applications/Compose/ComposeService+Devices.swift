@@ -1,4 +1,4 @@
-// A service's devices and GPUs.
+// Reads a service's devices and GPUs.
 
 import Workloads
 

@@ -104,8 +104,8 @@ extension ComposeService {
         }
     }
 
-    /// Returns whether both the source and the target look like file names. A missing source is then not created, because a
-    /// directory in its place would hide the mistake.
+    /// Returns whether both the source and the target look like file names. A missing source is then not created as a directory,
+    /// because that would hide the mistake.
     private static func looksLikeFile(_ source: String, at target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
@@ -210,8 +210,8 @@ extension ComposeService {
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
         var seen: Set<String> = [entry.key]
         try inheritVolumes(value, isReadOnly: false, &seen)
-        // Start after the source service, which populates new volumes from its image. A `pre_start` step is exempt, because it
-        // runs before its service.
+        // Start after the source service, because that service populates new volumes from its image. A `pre_start` step is
+        // exempt, because it runs before its service.
         for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
         where !project.steps.contains(entry.key) && !project.hasZeroReplicas(name) && name != entry.key {
             if let other = names.workloads[name] { addDependency(other, .started) }

@@ -1,4 +1,4 @@
-// A service's lifecycle, health check, instance count, placement and privileges.
+// Reads a service's lifecycle, health check, instance count, placement and process limits.
 
 import Identity
 import Primitives
@@ -244,7 +244,7 @@ extension ComposeService {
         throw value.note("unsupported runtime \(text)", fix: "remove it")
     }
 
-    /// Rejects a setting that would share a resource that is private to each service. `what` names that resource.
+    /// Rejects a setting that would share a service's private resource, such as its processes. `what` names that resource.
     mutating func rejectSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
         let text = try value.string(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }

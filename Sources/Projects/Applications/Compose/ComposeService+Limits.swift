@@ -1,4 +1,4 @@
-// A service's resource limits.
+// Reads a service's resource limits.
 
 import Primitives
 import Workloads

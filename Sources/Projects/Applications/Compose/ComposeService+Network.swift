@@ -1,4 +1,4 @@
-// A service's networks, ports and names.
+// Reads a service's networks, ports and names.
 
 import Identity
 import Primitives
@@ -133,7 +133,7 @@ extension ComposeService {
         }
     }
 
-    /// Returns the host ports that the project's services publish explicitly.
+    /// Returns the specific host ports that the project's services publish. Omits entries for which mesh chooses a free port.
     static func fixedPorts(of project: ComposeProject) -> Set<ServicePort> {
         var ports: Set<ServicePort> = []
         for item in (project.root["services"]?.entries ?? []).flatMap({ $0.value["ports"]?.items ?? [] }) {

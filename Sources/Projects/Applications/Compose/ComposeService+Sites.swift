@@ -38,8 +38,8 @@ extension ComposeService {
         }
     }
 
-    /// A suggested `site:` setting equivalent to the service's proxy labels or `VIRTUAL_HOST`. Nil if it has neither, or already
-    /// has a site.
+    /// A suggested `site:` setting equivalent to the service's proxy labels or `VIRTUAL_HOST`. Nil if these yield no valid site,
+    /// or the service already has a site.
     var siteSuggestion: FileNote? {
         guard configuration.placement.sites.isEmpty else { return nil }
         let variables = (try? value["environment"]?.pairs()) ?? []
@@ -58,7 +58,7 @@ extension ComposeService {
             guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
             let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
             let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
-            // Use a placeholder that mesh rejects, so that pasting the suggestion unchanged can't expose a protected site.
+            // Suggest a dummy password that mesh rejects, so that pasting the suggestion unchanged can't expose a protected site.
             let password = route.guards.isEmpty ? "" : ", password: USER-AND-PASSWORD"
             let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)\(password)}"
             if !entries.contains(text) { entries.append(text) }

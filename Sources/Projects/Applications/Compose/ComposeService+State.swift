@@ -5,8 +5,8 @@ import Primitives
 import Workloads
 
 extension ComposeService {
-    /// Reads a setting such as `state: eventual`, with which mesh's state store serves the requests instead of the service's own
-    /// program.
+    /// Reads a setting such as `state: eventual`. With that setting, mesh's state store serves the requests instead of the
+    /// service's own program.
     mutating func readState(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("state")
         let consistency = try value.withSourceLocation { () throws(ConfigurationError) in
@@ -97,7 +97,8 @@ extension ComposeService {
         return settings
     }
 
-    /// The text of a file that the service mounts; nil if it isn't mounted, or can't be read.
+    /// Returns the text of a file that the service mounts. Returns nil if the file isn't mounted or can't be read, or if its
+    /// content comes from a volume or a command.
     private func mountedText(at path: String) -> String? {
         let volumes: [Volume] = configuration.image.volumes.filter { path.isWithin(path: $0.target) }
         guard let volume = volumes.max(by: { $0.target.count < $1.target.count }) else { return nil }

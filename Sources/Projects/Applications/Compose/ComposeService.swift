@@ -18,7 +18,7 @@ package struct ComposeService {
     private(set) var findings: [ComposeFinding] = []
     var offers: [FileNote] = []
     var routes: [TraefikLabels.Route] = []
-    /// See `TraefikLabels.unrestrictedMiddlewares`.
+    /// The names of the Traefik middlewares that don't restrict access. See `TraefikLabels.unrestrictedMiddlewares`.
     var openMiddlewares: Set<String> = []
     /// The line, key path and file of the key that is being read.
     private var location = (line: 1, key: "", file: "")
@@ -175,11 +175,11 @@ package struct ComposeService {
 
     mutating func readEntrypoint(_ value: ComposeValue) throws(FileNote) {
         let words = try commandArguments(value, "entrypoint")
-        // An empty entrypoint clears the image's.
+        // An empty entrypoint clears the image's entrypoint.
         configuration.image.entrypoint = words.isEmpty && !value.isNull ? [""] : words
     }
 
-    /// Returns a command's arguments. A list is used as it is, and a string is split as a shell would split it.
+    /// Returns a command's arguments. A list is used as it is, and a string is split into words as docker compose splits it.
     private mutating func commandArguments(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String]
     {
         guard value.text != nil else { return try value.strings(key) }

@@ -356,7 +356,7 @@ extension ComposeKey {
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]
 
-    /// Keys that have no effect in mesh.
+    /// Keys that generally have no effect in mesh.
     private static let idle: [ComposeKey] =
         [
             ComposeKey(

@@ -129,7 +129,7 @@ package struct ProjectTransfer {
     /// - Parameters:
     ///   - archives: the workloads that use each archive, by digest.
     ///   - isForManagers: whether to stop after the first successful host that may operate all the workloads.
-    /// - Returns: an error message for each failed transfer.
+    /// - Returns: an error message for each failed transfer, or no messages if `isForManagers` is set and one transfer succeeded.
     package func offer(_ archives: [String: [WorkloadName]], isForManagers: Bool) -> [String] {
         do {
             let names: [WorkloadName] = archives.values.flatMap { $0 }

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   A move begins with ordinary snapshots. After one fails, it stores only an index, outside the volumes' disk, and sends
-//   blocks directly from the volumes. While the service runs, these snapshots are inconsistent drafts: the other host
-//   retains their new files for the last pass, but leaves its copy unchanged.
+//   A move begins with ordinary snapshots. After a snapshot fails, the move stores only an index, outside the volumes' disk,
+//   and sends blocks directly from the volumes. While the service runs, these snapshots are inconsistent drafts: the other
+//   host retains their new files for the last pass, but leaves its copy unchanged.
 
 import Workloads
 

@@ -103,8 +103,8 @@ struct ProgramPause {
         return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
     }
 
-    /// Returns whether `thread` is stopped, or is waiting in `vfork`. Such a thread can't stop until its child, which is also
-    /// paused, calls exec. It writes nothing, and stops as soon as the call returns.
+    /// Returns whether `thread` is stopped, or is waiting in `vfork`. A thread in `vfork` can't stop until its child calls exec,
+    /// and the child is paused too. The thread writes nothing meanwhile, and stops as soon as `vfork` returns.
     static func isStopped(_ thread: pid_t) -> Bool {
         switch VolumeWriters.state(of: thread) {
         case "t": true

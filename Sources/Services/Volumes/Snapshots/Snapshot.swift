@@ -21,14 +21,14 @@ struct Snapshot {
     /// The point in time that the snapshot represents.
     private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
-    /// The session that reads blocks directly from the volumes if the store is `live`, and so holds no file contents.
+    /// The session that reads blocks directly from the volumes. Set only for a `live` store, which holds no file contents.
     private(set) var liveReader: ScanSession?
     /// Whether this is a `live` snapshot of volumes that programs are writing to, and so isn't consistent.
     private(set) var isDraft = false
     /// Whether the snapshot is identical to the store's previous snapshot.
     private(set) var isUnchanged = true
 
-    /// Takes a snapshot. Returns nil if every attempt exceeded the pause limit.
+    /// Takes a snapshot. Returns nil if every attempt exceeded the pause limit, or throws if the cause of that is known.
     ///
     /// - Parameters:
     ///   - volumes: the volumes' names, as `NAMESPACE/NAME`.

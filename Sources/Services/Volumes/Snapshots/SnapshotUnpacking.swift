@@ -49,8 +49,8 @@ enum SnapshotUnpacking {
         for (entry, path) in zip(index.entries, paths).reversed() {
             if let node = index.nodes[entry.node] { try applyMetadata(path.nulTerminated, as: node, entry) }
         }
-        // Sync each entry, so that owners and modes are durable too. If there are links or pipes, which can't be opened for that,
-        // the caller syncs the file system.
+        // Sync each entry, so that owners and modes are durable too. If there are too many entries, or links or pipes, which
+        // can't be opened for syncing, the parent process syncs the whole file system instead.
         if paths.count <= singleSyncsMaximum,
             index.nodes.values.allSatisfy({ $0.isFile || $0.type == S_IFDIR }),
             paths.allSatisfy(sync)

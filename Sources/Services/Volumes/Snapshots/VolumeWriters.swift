@@ -65,8 +65,8 @@ package struct VolumeWriters: Equatable {
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
     }
 
-    /// Runs `body` once no other snapshot, such as a concurrent backup, is pausing these instances, because a thread can have
-    /// only one tracer.
+    /// Runs `body` once no other snapshot, such as a concurrent backup, is pausing these instances. A pause traces the programs'
+    /// threads, and a thread can have only one tracer.
     func withPauseLock<Value>(_ body: () throws -> Value) rethrows -> Value {
         let locks: [Int32] = directories.sorted().map { open($0, O_RDONLY | O_DIRECTORY | O_CLOEXEC) }.filter
         { $0 >= 0 }
@@ -91,7 +91,7 @@ package struct VolumeWriters: Equatable {
                     $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
                 }
             }
-            // Recognize the launcher, its init, and their forks that haven't called exec by their command lines.
+            // Use command lines to recognize mesh's own processes: the launcher, its init, and their forks that haven't called exec.
             let own = ([launch] + rest).map { VolumeWriters.read("\($0)/cmdline") }
             while let process = rest.popLast() {
                 if !own.contains(VolumeWriters.read("\(process)/cmdline")) { found.append(process) }

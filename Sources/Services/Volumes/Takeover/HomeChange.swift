@@ -23,8 +23,8 @@ package enum HomeChange {
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
-    /// Re-signs orders with new group keys. They keep their position in time order, so that a command or takeover that this host
-    /// hasn't seen yet still wins.
+    /// Re-signs orders with new group keys. The orders keep their position in time order, so that a command or takeover that this
+    /// host hasn't seen yet still wins.
     package static func regroup(_ job: VolumeJob, by keys: [WorkloadName: String], _ paths: MeshPaths) throws
     {
         guard let hosts = DomainHosts.connectIfSynced(paths), let signer = hosts.key,
@@ -35,13 +35,13 @@ package enum HomeChange {
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
             else { continue }
             let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
-            // Skip a version that is on trial, because its fallback order has the very next timestamp.
+            // Skip a version that is on trial. The order to which it would fall back has the very next timestamp.
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
             _ = try hosts.ask(.place(signer.signedAgain(order)))
-            // Resubmit the real previous order, which a rollback needs, because the runner now treats the just-replaced order as
-            // the previous one.
+            // Resubmit the real previous order, because a rollback needs it. The runner would otherwise treat the order that was
+            // just replaced as the previous one.
             _ = try hosts.ask(.placeFormer(signer.signedAgain(former)))
         }
     }
@@ -50,8 +50,8 @@ package enum HomeChange {
         guard let hosts = DomainHosts.connectIfSynced(paths),
             let first = try hosts.groups().first(where: job.isFor)
         else { return nil }
-        // Without a failover lease, verify that the new home may run the service, because this job rests on a single status,
-        // which any host can write.
+        // Without a failover lease, verify that the new home host may run the service. This job rests on a single host status,
+        // and any host can write a status.
         guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
             throw CommandError(
                 "\(home) claims newer data, but wasn't invited to run the service, "

@@ -1,10 +1,10 @@
-// The encodings of a `PagedIndex`. All of them may be received from another host, so their decoders validate them.
+// The encodings of a `PagedIndex`. The decoders validate their input, because it may come from another host.
 
 import Glibc
 import Primitives
 
-/// Index rows, sorted by key. In a page, the values are parts of file nodes. In a group, they are page hashes, keyed by each
-/// page's last key.
+/// Index rows, sorted by key. In a leaf page, the values are parts of file nodes. In a group, which is the level above, the
+/// values are page hashes, keyed by each page's last key.
 struct IndexPage: Equatable {
     struct Key: Hashable, Comparable {
         let node: UInt64
@@ -111,7 +111,8 @@ extension IndexRoot {
     }
 }
 
-/// A file's node (its inode), with the directory entries that refer to it. A volume's own name is stored in the `IndexRoot`.
+/// A file's node (its inode), with the directory entries that refer to it. The name of a volume's root is stored in the
+/// `IndexRoot` instead.
 struct NamedNode: Equatable {
     struct Name: Hashable {
         /// The node id of the parent directory.
@@ -126,8 +127,8 @@ struct NamedNode: Equatable {
 extension NamedNode {
     private static let partBytes = 1_024 * SnapshotIndex.hashBytes
 
-    /// Encodes the node as row values. The first has the metadata and up to 1,024 block hashes, and the others have the remaining
-    /// hashes.
+    /// Encodes the node as row values. The first value has the metadata and up to 1,024 block hashes. The other values have the
+    /// remaining hashes.
     func encodedParts(_ id: UInt64) -> [[UInt8]] {
         var first = node
         var rest: [[UInt8]] = []

@@ -28,12 +28,12 @@ final class PagedIndex {
     private static let cachedPagesMaximum = 512
 
     let directory: String
-    /// The index's root. While changes are pending, only its `volumes` is up to date; `flush` updates the rest.
+    /// The index's root. While changes are pending, only its `volumes` is up to date. Flushing the changes updates the rest.
     var root: IndexRoot
     /// The changed nodes that haven't been written to pages yet. A nil value means that the node was deleted.
     private(set) var pending: [UInt64: NamedNode?] = [:]
     private var cache: [[UInt8]: IndexPage] = [:]
-    /// The cached rows of all groups, which reference all pages. Loaded by the first `flush` that needs them.
+    /// The cached rows of all groups, which reference all pages. Nil until changes are first flushed.
     private var table: [IndexPage.Row]?
 
     init(_ root: IndexRoot = IndexRoot(), in directory: String) {
@@ -223,7 +223,7 @@ final class PagedIndex {
         }
         var next = 0
         for (position, reference) in references.enumerated() {
-            // Rewrite the last page if any changes remain, because it may have ended only for lack of rows and not at a real boundary.
+            // Rewrite the last page if any changes remain. That page may have ended only for lack of rows, and not at a real boundary.
             let isChanged =
                 next < changes.count
                 && (changes[next].key <= reference.key || position == references.count - 1)

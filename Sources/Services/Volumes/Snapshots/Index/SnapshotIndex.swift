@@ -55,8 +55,8 @@ package struct SnapshotIndex: Equatable {
         func hash(of block: Int) -> ArraySlice<UInt8> { content[block * hashBytes..<(block + 1) * hashBytes] }
         func length(of block: Int) -> Int { min(blockBytes, size - block * blockBytes) }
 
-        /// Returns the blocks that differ from those of `older`. Omits all-zero blocks beyond the old end of the file, which
-        /// needn't be written.
+        /// Returns the blocks that differ from those of `older`. Omits all-zero blocks beyond the old end of the file, because
+        /// they needn't be written.
         func changedBlocks(since older: Node?) -> [Int] {
             let old = older.flatMap { $0.isFile ? $0 : nil } ?? Node()
             guard isFile, old.content != content else { return [] }

@@ -1,4 +1,4 @@
-// The messages between a `ScanSession` and its worker, which are of the same release.
+// The messages between a `ScanSession` and its worker process. Both ends run the same release.
 
 import HostSupport
 import Primitives
@@ -8,7 +8,7 @@ enum ScanMessage: Equatable {
         case same, changed, late
     }
 
-    /// Opens a session. The worker exits if it was started for different roots.
+    /// Opens a session. The worker exits if it was started for different volume roots.
     case begin([SnapshotRoot])
     case pass(SnapshotScan.Pass)
     case save

@@ -22,7 +22,7 @@ struct ScanServer {
         case live
     }
 
-    /// The idle time after which the worker exits, which is several times the interval between copies.
+    /// The idle time after which the worker exits. This is several times the interval between copies.
     private static let idleMilliseconds = 300_000
 
     private let mode: Mode

@@ -8,7 +8,7 @@ import Primitives
 import SystemIO
 
 final class ScanSession {
-    /// The reason why directory watches can't be used for a volume with many files.
+    /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
     private(set) var obstacle: CommandError?
     /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
     private(set) var overrun: CommandError?
@@ -74,7 +74,7 @@ final class ScanSession {
         let (own, other) = try FramedStream.pair()
         hangUp()
         stream = own
-        // Ignore a failure here, because it causes the stream to close, which the next request detects.
+        // Ignore a failure here. The stream then closes, and the next request detects that.
         mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
         close(other.descriptor)
         _ = try sendRequest(.begin(roots))

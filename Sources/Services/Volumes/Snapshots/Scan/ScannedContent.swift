@@ -8,7 +8,7 @@ final class ScannedContent {
     private static let chunkBytes = 32 * SnapshotIndex.blockBytes
 
     private let index: PagedIndex
-    /// Blocks whose hashes are out of date. Hashing them can wait until the pause is over.
+    /// Blocks whose hashes are out of date. Hashing them can wait until the paused programs have resumed.
     private var unhashed: [UInt64: Set<Int>] = [:]
     private let live = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
     private let kept = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
@@ -124,7 +124,7 @@ final class ScannedContent {
             ? status.st_dev : nil
     }()
 
-    /// Clones `file` now, and defers copying its blocks until `copyClones`.
+    /// Clones `file` now, so that its blocks can be copied after the pause.
     ///
     /// - Returns: false if the file can't be cloned.
     func clone(_ file: Int32, size: Int, for id: UInt64) -> Bool {

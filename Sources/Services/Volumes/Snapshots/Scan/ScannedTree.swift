@@ -28,8 +28,8 @@ final class ScannedTree {
     /// The nodes that may have changed although no event was reported for any of their names.
     var suspects: Set<UInt64> = []
     var watch: DirectoryWatch?
-    /// Whether the next `save` writes the stamps file. Outdated stamps are harmless as long as each write updates its file's
-    /// change time.
+    /// Whether the next `save` writes the file of change times (`stamps`). An outdated file is harmless as long as each write to
+    /// a volume's file updates its change time.
     var areStampsDue = false
     /// The nodes from which a directory entry was removed, and which may now be unreferenced.
     private var unnamed: Set<UInt64> = []
@@ -147,8 +147,8 @@ final class ScannedTree {
         directories[id] = nil
     }
 
-    /// Removes the nodes that have lost their last name. Nodes with remaining names are rechecked, because they may have been
-    /// written through the lost name.
+    /// Removes the nodes that have lost their last name. A node that lost only some names is rechecked, because it may have been
+    /// written through a lost name.
     func removeUnreferencedNodes(_ step: () throws -> Void) throws {
         while !unnamed.isEmpty {
             for id in unnamed {

@@ -24,8 +24,8 @@ extension SnapshotScan {
         deinit { close(descriptor) }
     }
 
-    /// Visits the changed parts of the volumes. Returns false if events were lost or are inconsistent with the volumes, so that a
-    /// full scan is needed.
+    /// Visits the changed parts of the volumes. Returns false if a full scan is needed: there is no watch, or events were lost or
+    /// are inconsistent with the volumes.
     func visitChanges() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
@@ -63,7 +63,7 @@ extension SnapshotScan {
         return hasVisited
     }
 
-    /// Queues one name of each suspect node for a visit, and returns whether any name was queued.
+    /// Queues one name of each possibly changed node for a visit, and returns whether any name was queued.
     private func queueSuspects() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {

@@ -14,7 +14,7 @@ extension SnapshotScan {
         UInt64(truncatingIfNeeded: max(-(1 << 33), min(time.tv_sec, 1 << 33)) * 1_000_000_000 + time.tv_nsec)
     }
 
-    /// Returns the directory's names sorted by inode, which matches the order of the index's pages and, mostly, the order on disk.
+    /// Returns the directory's names sorted by inode. That matches the order of the index's pages and, mostly, the order on disk.
     static func names(in directory: Int32) throws -> [[UInt8]] {
         guard let stream = fdopendir(dup(directory)) else {
             throw CommandError(

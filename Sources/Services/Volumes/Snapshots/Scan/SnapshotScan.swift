@@ -41,8 +41,8 @@ final class SnapshotScan {
         var watchesMaximum = DirectoryWatch.watchBudget
         /// The maximum time between full passes, which find the changes that no event reports.
         var trustMilliseconds = 3_600_000
-        /// The minimum age of a change time for it to prove that a file is unchanged, because a write still in progress has
-        /// already set it.
+        /// The minimum age at which a change time proves that a file is unchanged. A younger time may belong to a write that is
+        /// still in progress.
         var settlingNanoseconds: UInt64 = 1_000_000_000
         var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.milliseconds
         var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
@@ -56,7 +56,7 @@ final class SnapshotScan {
     private let roots: [SnapshotRoot]
     private let settings: Settings
     private(set) var devices: [dev_t] = []
-    /// The reason why directory watches can't be used for a volume with many files.
+    /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
     private(set) var obstacle: CommandError?
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
@@ -92,7 +92,7 @@ final class SnapshotScan {
         forecast = PauseForecast(limit: settings.pauseMilliseconds(1))
     }
 
-    /// Whether the next pass uses watches, and so needs to know the open files.
+    /// Whether the next pass uses directory watches. Such a pass needs to know the open files.
     var isWatching: Bool {
         settings.keepsContent && obstacle == nil && tree.count >= settings.watchedNodesMinimum
     }
@@ -148,8 +148,8 @@ final class SnapshotScan {
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
         mounts = try DirectoryWatch.mounts(of: places.values.sorted(), in: MountTable.current())
-        // Also recheck the files that were open at the last pass, which may have been written and closed under a name that they
-        // no longer have.
+        // Also recheck the files that were open at the last pass. They may have been written and closed under a name that they no
+        // longer have.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
             for device in devices.indices { tree.suspects.insert(SnapshotScan.nodeID(inode, on: device)) }
         }
@@ -263,7 +263,8 @@ final class SnapshotScan {
             && !pass.mapped.contains(UInt64(status.st_ino))
     }
 
-    /// Visits a directory's entries, unless this is an incremental pass and its watch has covered all changes.
+    /// Visits a directory's entries. Skips the directory if this pass has already listed it, or if this pass is incremental and
+    /// the directory's watch has covered all changes.
     private func visitEntries(_ id: UInt64, _ file: Int32, pathBytes: Int) throws {
         let directory = tree.directory(id)
         if let watch = tree.watch, case let added = try watch.add(file, as: id), added != directory.watch {
@@ -320,7 +321,8 @@ final class SnapshotScan {
             < begun
     }
 
-    /// Updates the node of a volume's root directory. Ignores its change time, which each write of the volume's marker updates.
+    /// Updates the node of a volume's root directory. Compares the modification time instead of the change time, which each write
+    /// of the volume's marker attribute updates.
     private func updateRoot(_ id: UInt64, _ status: stat, _ file: Int32) throws {
         var node = SnapshotScan.node(status, file)
         node.attributes.removeAll { $0.name.elementsEqual(SnapshotRoot.marker.utf8) }
@@ -349,7 +351,7 @@ final class SnapshotScan {
             }
         }
         try tree.setNode(id, as: node)
-        // Record the node's name before copying, during which the pass may run out of time.
+        // Record the node's name before copying, because the pass may run out of time during the copy.
         try recordEntry(name, in: parent, is: id)
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         if node.isFile, settings.keepsContent,

@@ -86,7 +86,8 @@ struct CopyReceiver {
         try SnapshotOwners(cachedIn: store.directory, of: held).requireUsable(for: held, in: store.directory)
     }
 
-    /// Creates the `unfinished` marker file. It is non-empty if an earlier transfer may have left stray files.
+    /// Checks that the offered volumes are the expected ones, and creates the `unfinished` marker file. The file is non-empty if
+    /// an earlier transfer may have left stray files.
     private func beginTransfer(with names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
@@ -245,7 +246,8 @@ struct CopyReceiver {
         let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
-            // Skip the hash check for a draft, whose files change while they are sent. `resumeFile` hashes them in the next transfer.
+            // Skip the hash check for a draft, whose files change while they are sent. The next transfer hashes those files
+            // before it resumes them.
             guard content.count == node.length(of: block),
                 isDraft || content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
             else { throw CopyReceiver.hashMismatchError("block") }

@@ -30,7 +30,7 @@ package struct TransferProgress {
         return "mesh: \(HumanReadable.bytes(sent))\(whole) \(action)\n"
     }
 
-    /// Runs `work` on the home host, and forwards its notices over `link` to the remote caller if `isWanted`.
+    /// Runs `work` on the home host. If `isWanted`, forwards the notices of `work` over `link` to the requesting host.
     package static func forwardNotices<Value>(
         to link: HostLink, if isWanted: Bool, during work: () throws -> Value
     )
