@@ -30,8 +30,10 @@ package struct HTTPPost {
         self.body = body
     }
 
-    /// Sends the request over a new connection, which is closed afterwards. Must be called on `loop`. `completion` is called once
-    /// on that loop, with the response, or with nil if none arrived within `timeout`.
+    /// Sends the request over a new connection, which is closed afterwards. Must be called on `loop`.
+    ///
+    /// `completion` is called once on that loop, with the response, or with nil if the connection failed or no response arrived.
+    /// `timeout` applies separately to connecting and to the response.
     package func send(
         on loop: any EventLoop, timeout: MonotonicTime.Duration,
         completion: @escaping (HTTPPostResponse?) -> Void

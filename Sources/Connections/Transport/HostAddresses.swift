@@ -6,8 +6,8 @@ import Workloads
 
 /// Finds the IP addresses at which other hosts can reach this one.
 package enum HostAddresses {
-    /// Returns the addresses of all network interfaces, except loopback, link-local and mesh addresses. Bridge addresses come
-    /// last, because they mostly lead to containers.
+    /// Returns the addresses of all network interfaces, except loopback and link-local addresses and those in
+    /// `MeshRange.original`. Bridge addresses come last, because they mostly lead to containers.
     ///
     /// - Parameter isDual: whether to include IPv6 addresses.
     package static func all(isDual: Bool) -> [IPAddress] {

@@ -9,7 +9,7 @@ import Workloads
 /// Maintains the connection to the node, and attaches to each announcement the certificate chain that it refers to. Must be used
 /// on a single event loop.
 ///
-/// No state survives a reconnect, so the caller must register and subscribe again after each `connected` event. Messages sent
+/// No state survives a reconnect, so the owner must register and subscribe again after each `connected` event. Messages sent
 /// while disconnected are dropped.
 package final class NodeClient {
     package enum Event: Sendable {

@@ -186,7 +186,7 @@ private struct AcceptorLoop {
         guard let (keys, givers) = newest() else { return false }
         gate.setKeys(keys)
         let events = ready.prefix(Int(max(0, count))).map(\.descriptor)
-        // Handle existing connections first, because accepting new ones can evict old ones, whose descriptor numbers are then reused.
+        // Handle existing connections first. Accepting a new connection can evict an old one and reuse its descriptor number.
         for socket in events where !listeners.contains(socket) {
             if givers.contains(socket) { receive(from: socket) } else { recheckConnection(at: socket) }
         }

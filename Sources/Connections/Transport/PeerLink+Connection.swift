@@ -195,8 +195,8 @@ extension PeerLink {
         handleAttemptFailure(known?.reason ?? .sessionLost, known?.detail ?? detail)
     }
 
-    /// Closes the socket. After a goodbye record, the close is delayed so that the peer can read the record, because unread input
-    /// would otherwise turn the close into a reset that overtakes it.
+    /// Closes the socket. After a goodbye record, waits a second so that the peer can read the record. Closing a socket with
+    /// unread input sends a reset, which could overtake the record.
     func shutDown(_ socket: LinkSocket, afterGoodbye: Bool) {
         guard afterGoodbye else { return socket.close() }
         sockets.schedule(.seconds(1)) { socket.close() }
@@ -234,8 +234,8 @@ extension PeerLink {
 
     // MARK: Timers
 
-    /// Sets a single timer for the session's next deadline. If the deadline has moved later, the timer is left alone and
-    /// rescheduled when it fires.
+    /// Sets the timer for the session's next deadline. A timer that is already set for an earlier time is kept, and is set again
+    /// when it fires.
     func armTimer() {
         guard phase == .handshaking || phase == .established, let deadline = session?.nextDeadline
         else { return }

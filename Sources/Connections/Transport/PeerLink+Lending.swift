@@ -20,8 +20,8 @@ extension PeerLink {
     /// Whether socket descriptors can be passed to the peer: the link is a local Unix socket, and the peer has descriptors to spare.
     package var canPassSockets: Bool { socket?.isLocal == true && isPeerBorrowing }
 
-    /// Passes the peer a duplicate of the stream's connected socket, so that the peer copies its bytes directly. The caller keeps
-    /// its own descriptor.
+    /// Passes the peer a duplicate of the stream's connected socket, so that the peer copies its bytes directly. `descriptor`
+    /// stays open.
     package func passSocket(_ descriptor: Int32, on id: StreamID) {
         session?.send(.socket(id))
         socket?.queueDescriptor(descriptor)

@@ -4,8 +4,8 @@ import Primitives
 import SidecarProtocol
 
 extension PeerLink: TurnHandler {
-    /// Sends the workload's payload on a stream. The bytes are always accepted, or discarded if the stream is closed. If the
-    /// result is false, the caller must stop reading from the local socket until `LocalStreamHandler.becameSendable` is called.
+    /// Sends the workload's payload on a stream. The bytes are always accepted, or discarded if the stream is closed. After a
+    /// result of false, stop reading from the local socket until `LocalStreamHandler.becameSendable` is called.
     package func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
         guard bytes.readableBytes > 0, let stream = streams[id], !stream.wantsFinish else { return true }
         if stream.queue != nil {
@@ -32,8 +32,8 @@ extension PeerLink: TurnHandler {
             if (session?.sendCredit(on: id) ?? 0) > 0 { enqueue(stream) }
         } else {
             stream.queue = bytes
-            // On a slow link the stream may jump the queue, but only once between two turns of the queued streams, which would
-            // otherwise starve.
+            // On a slow link, the stream may go to the front of the queue. It may do so only once per turn of the other queued
+            // streams, so that they don't starve.
             enqueue(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true
@@ -234,7 +234,7 @@ extension PeerLink: TurnHandler {
         return true
     }
 
-    /// Handles a send that the session refused because it no longer has the stream or has just closed it. Returns true if the
+    /// Handles a send that the session refused. Drops an oversized datagram, and otherwise resets the stream. Returns true if the
     /// stream is still usable.
     private func handleRefusedSend(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
         guard !stream.isGone else { return false }
@@ -295,7 +295,7 @@ extension PeerLink: TurnHandler {
         socket.write(output)
         // The buffer's storage is reused if the socket has written all of it.
         output.clear()
-        // Close the link if too much is unsent, because a peer that sends without reading would make our replies pile up.
+        // Close the link if too much is unsent. Replies would otherwise pile up for a peer that sends without reading.
         if socket.unsentByteCount > Limits.linkUnsentBytesMaximum {
             terminate(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
         }

@@ -41,8 +41,9 @@ package protocol PeerLinkDelegate: AnyObject {
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attach`.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen)
-    /// Called for all other control frames. A `reset` is reported before the stream's `LocalStreamHandler` is notified, and also when this
-    /// side had to close a stream because its permit was stale or a limit was reached.
+    /// Called for the control frames that the link doesn't handle itself. A `reset` is reported before the stream's
+    /// `LocalStreamHandler` is notified. A `reset` is also reported when this side closes a stream because its permit is stale or
+    /// a limit is reached.
     func link(_ link: PeerLink, received frame: ControlFrame)
     /// Called once, as the final callback, when the link has closed or couldn't be established. All streams have been reset by
     /// then. Never called from inside a call to the link.
@@ -63,7 +64,7 @@ package protocol LocalStreamHandler: AnyObject {
     func receiveDatagram(_ bytes: ByteBuffer)
     /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
     func setDatagramPort(ofPort port: UInt16)
-    /// Receives the caller's connected socket, and takes ownership of it. Optional for an implementation that expects no socket.
+    /// Receives the connected socket of the calling workload, and takes ownership of it. The default implementation closes the socket.
     func receiveSocket(_ descriptor: Int32)
     /// Receives the outcome of a connection whose socket was passed to the peer. Optional for an implementation that passes none.
     func receiveAccount(_ account: PassedSocketReport)
@@ -133,10 +134,9 @@ package final class PeerLink {
     /// The streams that have data to send and flow-control credit, and are waiting for room in the output.
     var waiting = CircularBuffer<LinkStream>()
     var isServingWaiting = false
-    /// The number of turns given to streams that waited in the queue without jumping it.
+    /// The number of sending turns given to streams that joined the back of the queue rather than the front.
     var turnsInLine: UInt64 = 0
-    /// The state store messages waiting for room in the output. The next line counts their bytes, and the bytes passed to the
-    /// session since the last flush.
+    /// The state store messages that are waiting for room in the output.
     var stateMessages = CircularBuffer<[UInt8]>()
     var (stateBytes, stateBytesGiven) = (0, 0)
     /// The socket descriptors received for streams that haven't been attached yet.
@@ -348,7 +348,7 @@ final class LinkStream {
     /// Whether `write` has returned false, so that the writer is waiting for `becameSendable`.
     var isBlocked = false
     var isWaiting = false
-    /// The value of the link's `turnsInLine` when this stream last jumped the queue.
+    /// The value of the link's `turnsInLine` when this stream last went to the front of the send queue.
     var wentFirstAt: UInt64?
     var isFirst = false
     var isTouched = false

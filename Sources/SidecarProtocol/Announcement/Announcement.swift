@@ -111,7 +111,8 @@ package struct Announcement: Hashable, Sendable {
         (incarnation, sequence) > (other.incarnation, other.sequence)
     }
 
-    /// Whether this announcement only repeats `other`.
+    /// Whether this announcement only extends the lifetime of `other`: incarnation, certificate, endpoints, versions,
+    /// capabilities and extensions are the same.
     func renews(_ other: Announcement) -> Bool {
         incarnation == other.incarnation && certificateHash == other.certificateHash
             && endpoints == other.endpoints && versions == other.versions

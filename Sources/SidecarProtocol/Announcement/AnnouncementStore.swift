@@ -78,7 +78,7 @@ package struct AnnouncementStore: Sendable {
         case stored(Announcement)
         /// The announcement is already known, expired, or older than the stored one.
         case stale
-        /// The announcement is queued until its certificate arrives. The caller must request the certificate.
+        /// The announcement is queued until its certificate arrives. The node must request the certificate.
         case waits(certificateHash: [UInt8])
         case refused(StoreRefusal)
     }
@@ -238,7 +238,7 @@ extension AnnouncementStore {
             verified: verified, topics: pair.leaf.topics.map { TopicID(name: $0, key: discoveryKey) })
     }
 
-    /// Removes and returns the announcements that were waiting for this certificate. The caller passes them to `accept` again.
+    /// Removes and returns the announcements that were waiting for this certificate. Pass each of them to `accept` again.
     package mutating func takePendingAnnouncements(
         for certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
@@ -361,9 +361,9 @@ extension AnnouncementStore {
         memories[instance] = memory
     }
 
-    /// Frees space by dropping expired instance records and, if that isn't enough, up to a quarter of the capacity from the
-    /// oldest instances that are no longer announced. At worst, a peer that missed such an instance's exit dials it in vain until
-    /// the time to live expires.
+    /// Frees space by dropping expired instance records. If that isn't enough, also drops the oldest instances that are no longer
+    /// announced, up to a quarter of the capacity. At worst, a peer that missed such an instance's exit dials it in vain until
+    /// its announcement expires.
     private mutating func evictOldestInstances(at now: MonotonicTime) {
         memories = memories.filter { !$0.value.isExpired(at: now) }
         let quarter = max(1, capacity.instances / 4)

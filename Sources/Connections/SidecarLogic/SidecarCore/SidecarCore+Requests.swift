@@ -25,7 +25,8 @@ extension SidecarCore {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
-        // Clear the per-instance fields, which no rule matches on, so that all instances of one version share a grant.
+        // Clear the per-instance fields, so that all instances of one version share the same request permissions. No rule matches
+        // on them.
         (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
         return (
             RequestConnectionInfo(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port),

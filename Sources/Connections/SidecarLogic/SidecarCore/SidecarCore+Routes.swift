@@ -31,7 +31,7 @@ extension SidecarCore {
         var statement: InstanceAddressInfo?
         /// The zone announced when the session was established.
         var zone: Zone?
-        /// The sequence number that this sidecar has assigned to the calling peer, and reports to it with its load.
+        /// The sequence number that this sidecar has assigned to the calling peer. The number is sent with each load report.
         var number: UInt32?
         /// The load that the instance last reported; `others` excludes this sidecar's flows.
         var reportedLoad: (load: InstanceLoad, others: Int, at: MonotonicTime)?
@@ -95,8 +95,8 @@ extension SidecarCore {
             } ?? 0)
     }
 
-    /// Returns the statistics with an excluded instance's trial flow counted as a success if the flow has received a response,
-    /// even though it is still open.
+    /// Returns the statistics, updated with a success if the instance's trial flow has received a response but is still open. An
+    /// instance that is excluded from load balancing gets a trial flow to test whether it has recovered.
     private func countingTrialSuccess(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
@@ -112,8 +112,9 @@ extension SidecarCore {
         return spread.next()
     }
 
-    /// Creates the traffic split sequence from the number that a callee instance assigned to this caller, or from a random start.
-    /// The instance with the lowest ID is used, so that all callers use the same numbering.
+    /// Creates the sequence that distributes flows over a traffic split. The start depends on the number that the callee assigned
+    /// to this caller, or is random if there is none. The number comes from the instance with the lowest ID, so that all callers
+    /// share one numbering.
     private mutating func makeSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
@@ -143,8 +144,8 @@ extension SidecarCore {
         return provider.map(\.announcement.zone) ?? link.route.zone
     }
 
-    /// Returns the sort key for dialling an instance: nearest first, then shuffled per caller, because the first instance to
-    /// respond gets a short-lived caller's only flow.
+    /// Returns the sort key for dialling an instance: nearest first, then in an order that differs for each caller. Otherwise,
+    /// short-lived callers would all send their only flow to the same instance.
     func dialPriority(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(

@@ -109,7 +109,7 @@ extension SidecarCore {
 
     // MARK: Load
 
-    /// Assigns a sequence number to a calling peer when its first message arrives.
+    /// Assigns a sequence number to a calling peer, unless it already has one.
     mutating func assignCallerNumber(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount

@@ -60,8 +60,8 @@ extension SidecarCore {
         }
     }
 
-    /// Returns the sessions available to a flow. If two instances share a label, the lower ID always comes
-    /// first.
+    /// Returns the callee's sessions in `subset`, or all of them if it is nil. Sessions of instances that share a label are
+    /// sorted by instance ID.
     func sessions(of name: WorkloadName, in subset: Subset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }

@@ -27,8 +27,8 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// Returns a version's address, assigning one if needed. Nil if no instance runs it or the limit is
-    /// reached.
+    /// Returns a version's address, assigning one if needed. Returns nil if no instance runs the version, or if no more addresses
+    /// can be assigned.
     mutating func address(of version: VersionPrefix, of name: WorkloadName) -> UInt32? {
         guard let callee = callees[name], hasInstance(.version(version), of: name) else { return nil }
         if let known = callee.routes.subsets[.version(version)] { return known.address }

@@ -13,7 +13,7 @@
 //       peer opens a stream       ──▶ decision ──▶ permit ──▶ delivered     ──▶ accepted ──▶ open
 //
 //   A flow is waiting (for an instance), opening (requested from an instance) or open. It holds a permit once
-//   it is opening. Every change that can affect authorization calls `redecide`, which confirms or revokes all
+//   it is opening. A change that can affect authorization calls `reauthorizeFlows`, which confirms or revokes all
 //   permits before the shell reads another byte. Each end cuts a flow on its own decision or on a RESET.
 //
 //   HEAD frames, sent three times per lease, keep a session alive. A peer that is silent for a whole lease
@@ -72,20 +72,21 @@ package struct SidecarCore {
     var channels = Channels()
     var balancing = Balancing()
     var queries: [QueryID: PendingNameQuery] = [:]
-    /// Whether the shell has reported that the datapath supports IPv6.
+    /// Whether the I/O layer has reported that the datapath supports IPv6, and IPv6 listeners are enabled.
     var hasIPv6 = false
     var wantsIPv6 = false
     /// Local ports that refused their last connection or weren't opened in time.
     var downPorts: Set<ServicePort> = []
     /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
-    /// The workloads that have called this one, each with the address that the program used in its last reverse lookup of that caller.
+    /// The workloads that have called this one, each with the address to which its name resolves. A reverse lookup may change the
+    /// address.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
     var egressNames = EgressNames()
     /// The DNS search list for short names.
     package var searchDomains: [String] = []
-    /// Whether egress is blocked because our certificate is revoked.
+    /// Whether egress is blocked because this sidecar's certificate is revoked.
     var isEgressRevoked = false
     var timers = TimerQueue<Timer, MonotonicTime>()
     var lastLink: UInt64 = 0
@@ -93,7 +94,7 @@ package struct SidecarCore {
     /// The policy's traffic splits, and the random source for load balancing.
     var splits: [WorkloadName: VersionShares] = [:]
     var chances: SeededRandom
-    /// The number of callers that have been assigned a caller number.
+    /// The number of calling peers so far, which is the sequence number for the next one.
     var callerCount: UInt32 = 0
     /// Whether the program is hidden from callers because it isn't ready. A replacement sidecar starts with
     /// false, because its program is already running.
@@ -112,16 +113,16 @@ package struct SidecarCore {
     var readPolicy: ParsedPolicy?
     /// A policy that arrived before the first certificate.
     var earlyPolicy: [UInt8]?
-    /// Whether the shell can't write flow records as fast as they are produced.
+    /// Whether the I/O layer can't write flow records as fast as they are produced.
     package internal(set) var isRecordingPressed = false
     /// The workload's refused name lookups and connection attempts.
     package internal(set) var refusals = RefusalTable()
-    /// Whether the shell reports connections that found no listener.
+    /// Whether the I/O layer reports connections that found no listener.
     var seesRefusedDials = false
     /// The sequence number of the last port query.
     var lastPortQuery: UInt64 = 0
 
-    /// When the program started, if its ports are discovered.
+    /// The time of the first scan of the program's sockets, or nil before then.
     var portsAwaitedSince: MonotonicTime?
     /// When each UDP socket that may be a client socket was first seen.
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
@@ -215,7 +216,7 @@ package struct SidecarCore {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
 
-    /// When the shell must send `.deadline`, unless another input arrives first.
+    /// When the I/O layer must send `.deadline`, unless another input arrives first.
     package var nextDeadline: MonotonicTime? {
         mutating get { timers.next }
     }
@@ -226,7 +227,7 @@ package struct SidecarCore {
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
         if !cutSubjects.isEmpty { cutSubjects.removeAll(keepingCapacity: cutSubjects.capacity <= 64) }
-        // Detect a clock step that the shell hasn't reported.
+        // Detect a clock step that the I/O layer hasn't reported.
         if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { handleClockStep() }
         handle(input)
         fireTimers()
@@ -435,9 +436,9 @@ extension SidecarCore {
         var path = LinkPath.direct
         /// The reason why the session doesn't use the direct path, or nil if it does.
         var obstacle: String?
-        /// Whether another session with the same instance has superseded this one; see `retire`.
+        /// Whether another session with the same instance has superseded this one; see `retireSession`.
         var isRetired = false
-        /// The sequence number of the peer's trust bundle. Nil until reported; release 0.1.0 never does.
+        /// The sequence number of the peer's trust bundle, or nil until the peer reports it. Peers of release 0.1.0 never report it.
         var peerBundle: UInt64?
         /// The local ports listed in the peer's `calls`, or nil until it sends them.
         var interest: CalledPorts?

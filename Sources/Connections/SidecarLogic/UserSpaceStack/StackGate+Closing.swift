@@ -111,8 +111,8 @@ extension StackGate {
         let closing: ConnectionClosing? = closings[flow]
         guard closing?.failure?.side != .workload else { return .drop }
         if let end = closing?.withheldEnd {
-            // Drop data beyond the withheld FIN, because libslirp may keep reading after a false FIN and gives those bytes wrong
-            // sequence numbers.
+            // Drop data beyond the withheld FIN. libslirp may keep reading after it has wrongly sent a FIN, and gives those bytes
+            // wrong sequence numbers.
             guard segment.dataCount == 0 || !end.precedes(segment.dataEnd) else { return .drop }
         } else {
             guard segment.flags.contains(.fin), !numbers.hasSlirpSentFIN, let first = numbers.firstStackByte
@@ -128,8 +128,8 @@ extension StackGate {
             ? .replace(FrameWriter.clearing(.fin, of: packet, in: frame)) : nil
     }
 
-    /// Returns whether a FIN on this connection needs the sidecar's confirmation. The DNS server and the state store are exempt,
-    /// because they close their sockets without sending one.
+    /// Returns whether a FIN on this connection needs the sidecar's confirmation. Connections to the DNS server and the state
+    /// store don't, because those servers close their sockets without a confirmation.
     private func needsFINConfirmation(_ flow: StackFlow) -> Bool {
         exchangesEnds && meshRange.contains(flow.destination.address)
             && ![meshRange.nameService, meshRange.stateEndpoint].contains(Endpoint(flow.destination))
@@ -167,7 +167,7 @@ extension StackGate {
         _ flow: StackFlow, hasError: Bool, hasToWrite: Bool, at now: MonotonicTime
     ) {
         guard let numbers = self[numbers: flow], numbers.isOpen, !numbers.isFinished else { return }
-        // For an external TCP socket, a hang-up is orderly only after both FINs. The sidecar's socket may close as soon as
+        // For an external TCP socket, a hang-up is orderly only after both FINs. A socket to the sidecar may hang up as soon as
         // libslirp has read everything.
         let isEarly: Bool =
             !meshRange.contains(flow.destination.address) && closings[flow]?.workloadEnd != .passed
@@ -179,8 +179,8 @@ extension StackGate {
     /// Whether a reset is waiting for the connection's last bytes.
     package func isResetting(_ flow: StackFlow) -> Bool { closings[flow]?.failure != nil }
 
-    /// Returns whether the connection has a deadline, so that `advanceClosing` must be called even without events. Only then does
-    /// `advanceClosing` need the socket's queue lengths.
+    /// Returns whether the connection has a deadline. If so, `advanceClosing` must be called even without socket events, and
+    /// needs the socket's queue lengths.
     package func hasDeadline(_ flow: StackFlow) -> Bool {
         isResetting(flow) || closings[flow]?.announcementDue != nil
     }

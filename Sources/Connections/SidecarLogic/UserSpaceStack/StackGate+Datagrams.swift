@@ -61,7 +61,7 @@ extension StackGate {
 
     /// Opens a UDP flow for a reply from a different port of a host that the workload has contacted. The workload may then
     /// continue with that port from its original source port, as TFTP does (RFC 1350 §4). Returns false if no request matches or
-    /// the limit is reached.
+    /// there are too many UDP flows.
     mutating func openReplyFlow(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
         guard let port = asked[flow.toAnyPort]?.last, associationCount < Limits.stackAssociationsMaximum
         else { return false }

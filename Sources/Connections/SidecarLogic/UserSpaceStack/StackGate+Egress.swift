@@ -40,8 +40,8 @@ extension StackGate {
         let allowance = StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)
         switch AddressReach(endpoint.address) {
         case .never: return false
-        // An internal address needs a literal permission, which has no expiry. An expiry is accepted only to terminate an
-        // existing permission.
+        // An internal address must be listed literally in the config, and such a permission has no expiry. An expiry is accepted
+        // only to end an existing permission.
         case .inward where until != nil && allowances[allowance] == nil: return false
         case .inward, .outward: break
         }
@@ -85,7 +85,8 @@ extension StackGate {
 
     package mutating func revoke(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
-        // Match regardless of the address's current scope, because the scope may have changed since the flow was allowed.
+        // Ignore the address's current scope (this host, the local network or elsewhere), which may have changed since the flow
+        // was allowed.
         closeRevokedFlows(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
     }
 
@@ -129,7 +130,8 @@ extension StackGate {
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
         if let state = egress[flow] {
             guard !state.isRevoked else { return refuseWithReset(segment, packet, effects: &effects) }
-            // Detect a new connection that reuses the addresses of a flow in TIME-WAIT, because it needs its own permission check.
+            // Detect a new connection that reuses the addresses of a flow in TIME-WAIT. The new connection needs its own
+            // permission check.
             let isNew =
                 segment.isInitialSYN
                 && state.numbers.workloadNext != segment.sequence &+ segment.sequenceLength
@@ -310,8 +312,7 @@ extension StackGate {
         return filterDatagram(frame, fragment.source, fragment.payload, at: now)
     }
 
-    /// Passes a datagram only if it comes from a host that the workload has sent to, because libslirp's socket accepts datagrams
-    /// from any sender.
+    /// Passes a datagram only if its sender is a host that the workload has sent to. libslirp's socket would accept any sender.
     private mutating func filterDatagram(
         _ frame: RawSpan, _ source: IPv4Address, _ payload: Range<Int>, at now: MonotonicTime
     ) -> FrameVerdict {

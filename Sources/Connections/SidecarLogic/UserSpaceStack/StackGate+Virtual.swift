@@ -104,9 +104,10 @@ extension StackGate {
             ? flow : nil
     }
 
-    /// Resets a connection left over from a previous stack process. Its program may be waiting for a reply and never send
-    /// anything that would trigger a reset. A SYN is therefore sent to provoke a challenge ACK, which matches no connection here
-    /// and is answered with a RST.
+    /// Resets a connection left over from a previous stack process.
+    ///
+    /// The program may be waiting for a reply, and never send anything that would trigger a reset. This method therefore sends a
+    /// SYN to provoke a challenge ACK. That ACK matches no known connection, and is answered with a RST.
     package mutating func resetOrphanedConnection(_ ends: FourTuple, effects: inout [Effect]) {
         let flow = StackFlow(.tcp, sourcePort: ends.source.port, destination: ends.destination)
         guard ends.source.address == configuration.own, connections[flow] == nil, openings[flow] == nil,

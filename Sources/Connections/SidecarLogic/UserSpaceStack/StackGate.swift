@@ -7,15 +7,15 @@
 //
 //   A connection to a virtual address needs the sidecar's decision, unless the sidecar has approved the address
 //   in advance. Its SYN is held until the answer arrives. It is then either admitted, with a forwarding entry that
-//   makes libslirp connect to our own Unix socket (`forward`), or refused with a reset that the gate builds.
+//   makes libslirp connect to the stack's Unix socket (`forward`), or refused with a reset that the gate builds.
 //   Datagrams to virtual addresses never reach libslirp, which can't forward them in this way; they travel to the
 //   sidecar and back as messages. The gate answers ARP and pings itself.
 //
 //   All other traffic is egress, and reaches libslirp only if it matches the allow-list. For entries that name
 //   networks, the I/O shell is asked whether an address belongs to the host itself (`scope`).
 //
-//   Every frame from libslirp goes through `passes`, which counts bytes and drops the data of revoked flows and
-//   unsolicited datagrams.
+//   Every frame from libslirp goes through `filterSlirpFrame`, which counts bytes and drops the data of revoked
+//   flows and unsolicited datagrams.
 //
 //   The gate does no I/O: it tracks open and pending flows, and returns effects to its shell. The shell reports
 //   each socket that libslirp opens or closes (`handleSocketOpened`, `handleSocketClosed`). The gate uses this to detect closed
@@ -79,14 +79,14 @@ package struct StackGate: Sendable {
     package enum Effect: Equatable, Sendable {
         /// Pass the frame just received to libslirp. A socket that libslirp opens while handling it belongs to this flow.
         case input(StackFlow)
-        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the shell must call `handleOpenFailure`.
+        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the I/O layer must call `handleOpenFailure`.
         case open(StackFlow)
         /// Pass this frame to libslirp as if the workload had sent it.
         case inject([UInt8], StackFlow?)
-        /// Configure libslirp to forward connections to this virtual address to our Unix socket.
+        /// Configure libslirp to forward connections to this virtual address to the stack's Unix socket.
         case forward(IPv4Endpoint)
-        /// Let the connection's socket close gracefully instead of resetting if this process dies, because all of the workload's
-        /// bytes have been written to it.
+        /// Disable reset-on-close for the connection's socket, because all of the workload's bytes have been written to it. The
+        /// socket then closes gracefully even if this process dies.
         case closeInOrder(StackFlow)
         /// Send this frame to the workload.
         case transmit([UInt8])
@@ -111,7 +111,7 @@ package struct StackGate: Sendable {
     var nextQuestion: UInt64 = 1
     /// The connections that were admitted and haven't finished their handshake with libslirp.
     var openings: [StackFlow: OpeningConnection] = [:]
-    /// The connections to virtual addresses that libslirp has forwarded to our Unix socket.
+    /// The connections to virtual addresses that libslirp has forwarded to the stack's Unix socket.
     var connections: [StackFlow: Connection] = [:]
     var forwards: Set<IPv4Endpoint> = []
     /// The virtual endpoints whose connections are admitted without asking the sidecar, and the external DNS servers whose
@@ -129,7 +129,7 @@ package struct StackGate: Sendable {
     /// doesn't.
     package var exchangesEnds = false
 
-    // Whether the sidecar's pending commands have been read for the current frame. The egress state follows.
+    // Whether the sidecar's pending commands have been read for the current frame.
     var hasHeard = false
     var allowances: [StackAllowance: StackAllowance.ValidityPeriod] = [:]
     var ranges: [EgressRange: StackAllowance.ValidityPeriod] = [:]
@@ -137,7 +137,7 @@ package struct StackGate: Sendable {
     var associationCount = 0
     /// The destination ports that the workload has sent datagrams to, per source port and destination host.
     var asked: [StackFlow: [UInt16]] = [:]
-    /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick`.
+    /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick` or revocation.
     var lateReports: [StackReport] = []
     var eviction = AssociationEviction()
     var refusals = EgressRefusals()
@@ -293,7 +293,7 @@ package struct StackGate: Sendable {
     // MARK: libslirp socket events
 
     /// Records that libslirp opened a socket while handling a frame of `flow`. For a connection to a virtual address, returns the
-    /// ID under which it was admitted; the caller must then accept the socket's other end.
+    /// ID under which it was admitted. The I/O layer must then accept the socket's other end.
     package mutating func handleSocketOpened(
         _ flow: StackFlow?, at now: MonotonicTime, effects: inout [Effect]
     ) -> StackConnectionID? {

@@ -25,7 +25,7 @@ package enum StackReport: Hashable, Sendable {
     case question(StackConnectionID, FourTuple)
     /// The connection is open. Its socket descriptor is attached to the message.
     case flow(StackConnectionID, FourTuple)
-    /// The workload sent a datagram to a virtual address.
+    /// The workload sent a datagram to a virtual address, or a DNS query that the sidecar answers.
     case datagram(FourTuple, [UInt8])
     case egress(EgressReport)
     case counters(StackCounters)
@@ -44,7 +44,7 @@ package enum StackCommand: Hashable, Sendable {
     /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
-    /// Deliver a datagram to the workload. The source is a virtual address.
+    /// Deliver a datagram to the workload. The source is a virtual address or an intercepted DNS server.
     case datagram(FourTuple, [UInt8])
     /// Send the workload an ICMP "port unreachable" error, because its datagram had no receiver. The tuple's source is the workload.
     case unreachable(FourTuple)
@@ -67,7 +67,7 @@ package enum StackCommand: Hashable, Sendable {
     /// Like `allow` and `revoke`, for a range of addresses or ports, over both TCP and UDP.
     case allowRange(EgressRange, until: MonotonicTime?)
     case revokeRange(EgressRange)
-    /// The workload has exited. Process its remaining frames, and reply with `settled`.
+    /// The workload has exited. Process its remaining frames, and reply with `settled` or `backlog`.
     case settle
     /// Reset this connection, which a previous stack process carried. The tuple's source is the workload.
     case disown(FourTuple)

@@ -8,15 +8,16 @@ import Primitives
 package struct BusyPolling {
     package static let duration = MonotonicTime.Duration(nanoseconds: 120_000)
     private static let smallBytes = 4 << 10
-    /// The poll duration that counts as a stall: the processor was yielded to a busy program, whereas a sleeping thread would
-    /// have been woken immediately.
+    /// The poll duration that counts as a stall. Such a poll has lost the processor to a busy program, and sleeping would have
+    /// been faster.
     private static let stall = MonotonicTime.Duration.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
-    /// The nanoseconds of stall allowance that each quick poll earns, as a part of the time that it saved. The allowance exists
-    /// because even a quiet host has rare stalls.
+    /// The stall time, in nanoseconds, that each quick poll adds to `credit`. Some stalls are tolerated, because even a quiet
+    /// host has them.
     private static let creditPerPoll: UInt64 = 2_000
     private static let creditMaximum: UInt64 = 10_000_000
-    /// The mask that selects every second one of the last eight waits, which are the waits for the same side.
+    /// The mask that selects every second one of the last eight waits. Waits alternate between the program and the peer, so these
+    /// four are for the same side as the next.
     private static let sameSide: UInt8 = 0b1010_1010
 
     /// A history of recent waits, one bit each with the latest lowest. A set bit marks a short wait.

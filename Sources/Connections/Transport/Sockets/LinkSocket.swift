@@ -24,16 +24,16 @@ final class LinkSocket: SocketHandler {
     /// The socket's descriptor, or -1 after it has been closed.
     private(set) var descriptor: Int32
     private let events: SocketEvents
-    /// The handler, retained until the socket closes, so that a GOODBYE frame is still sent after all other owners have released
-    /// the link.
+    /// The handler of the socket's events. The reference is strong until the socket closes, so that the link can still send
+    /// GOODBYE after its other owners have released it.
     private var user: (any LinkSocketHandler)?
 
     private var unsent: [ByteBuffer] = []
     private(set) var unsentByteCount = 0
     /// Whether the socket accepts more output. Becomes false at `outputBytesMaximum` unsent bytes, and true again at `outputBytesLow`.
     private(set) var hasRoom = true
-    /// Whether a slow link still has an unsent chunk of stream data in the kernel. Writing pauses meanwhile, because the kernel
-    /// would append far more to its last packet.
+    /// Whether a slow link still has unsent stream data in the kernel. Writing pauses meanwhile, because the kernel would accept
+    /// far more data than it can send soon.
     private(set) var hasTurnQueued = false
     private var awaitsRoom = false
     private var pacing = SocketPace()

@@ -32,8 +32,8 @@ extension Socket {
         let stage = "listening at \(path)"
         guard let socket = make(AF_UNIX, isBlocking: false) else { throw SystemError(stage) }
         unlink(path)
-        // Set the mode before binding, because bind(2) copies it to the socket file, so other users can never connect. Changing
-        // the umask would affect all threads.
+        // Set the mode before binding, because bind(2) copies it to the socket file. Other users then have no chance to connect.
+        // Changing the umask instead would affect all threads.
         var code = fchmod(socket, 0o600) == 0 ? bind(socket, to: path) : errno
         if code == 0 { code = listen(socket, backlog: backlog) }
         guard code == 0 else {

@@ -144,8 +144,8 @@ package final class SocketEvents {
 
     private func runEndOfTurnHandlers() {
         guard !atEnd.isEmpty else { return }
-        // Take the current list first, so that work requested by these handlers waits for the next event loop iteration and
-        // doesn't starve others.
+        // Take the current list first. Handlers that are scheduled during these calls then wait for the next event loop
+        // iteration, and can't starve other work.
         swap(&atEnd, &ending)
         for user in ending { user.endTurn() }
         ending.removeAll(keepingCapacity: ending.capacity <= 256)
@@ -185,7 +185,7 @@ package final class SocketEvents {
         case failure(Int32)
     }
 
-    /// Reads from a socket into the shared buffer, whose storage is reused for the next read unless the caller still holds it.
+    /// Reads from a socket into the shared buffer. The next read reuses the storage, unless the returned bytes are still retained.
     package func read(_ socket: Int32, atMost most: Int = .max) -> ReadResult {
         read(atMost: most) { room in recv(socket, room.baseAddress, room.count, Int32(MSG_DONTWAIT)) }
     }
