@@ -94,7 +94,7 @@ struct KeyLock {
 struct BackgroundWorkState {
     /// The number of elements from which work runs in the background. `Int.max` disables background jobs.
     var threshold = Int.max
-    /// Whether the consumer of the recorded mutations supports `LargeChange`.
+    /// Whether the code that consumes the recorded mutations supports `LargeChange`.
     var isUnderstood = false
     /// The number of elements that the large changes among the recorded mutations affect.
     var elements = 0
@@ -123,7 +123,7 @@ struct BackgroundWorkState {
             || storeLock?.blocksAccess(key, writes: writes) == true
     }
 
-    /// Releases the last reference to a value on another thread.
+    /// Hands a value to a background job, which releases it on another thread. Does nothing if background jobs are disabled.
     mutating func freeInBackground(_ value: Any) { if isEnabled { garbage.append(value) } }
 
     mutating func takeJobs() -> [BackgroundJob] {
@@ -139,7 +139,7 @@ struct BackgroundWorkState {
 }
 
 extension Keyspace {
-    /// Frees a removed value in the background if it has enough `elements` to be large.
+    /// Frees a removed value in the background if `elements` reaches the threshold for background work.
     @inline(__always)
     mutating func freeInBackgroundIfLarge(_ value: @autoclosure () -> Any, elements: Int) {
         guard elements >= large.threshold else { return }

@@ -49,7 +49,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
 
     package init(_ text: some StringProtocol) { self.init(Array(text.utf8)) }
 
-    /// The bytes as an array. Reading copies them unless the string is long; modifying a long string doesn't copy it.
+    /// The bytes as an array. Reading makes a copy unless the string is already stored as an array, as long strings are.
     package internal(set) var bytes: [UInt8] {
         get {
             if case .array(let bytes) = storage { return bytes }

@@ -97,7 +97,7 @@ extension ReplicatedStore {
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
-    /// Returns whether the mutation's target currently has any written value. The remainder of a sum of increments doesn't count.
+    /// Returns whether the cell that the mutation writes currently has a written value. Increments without such a value don't count.
     private func hasWrittenValue(_ mutation: Mutation) -> Bool {
         func isSet<Value>(_ cell: Cell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
@@ -153,7 +153,7 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// Withdraws reimported values that would otherwise be added on top of other replicas' values.
+    /// Withdraws the values that `mesh state import --anew` wrote, if they would otherwise be added on top of other replicas' values.
     private mutating func withdrawReimported(
         _ key: ByteString, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
     ) {

@@ -38,7 +38,7 @@ extension ReplicatedStore {
     }
 
     /// Moves the leading plain-string mutations into the next `commit`, while the command's data is still in the processor's
-    /// cache. They count as unseen until that commit.
+    /// cache. The replica's version vector doesn't include them until that commit.
     ///
     /// - Parameter positions: guesses at the first keys' indices. Each correct guess saves a lookup.
     mutating func stagePlainStrings(
@@ -94,7 +94,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Deletes locally expired keys whose deletion another replica should have sent, but hasn't.
+    /// Deletes locally expired keys whose deletion another replica should have sent by now. Returns the delta, or nil if no key
+    /// was deleted.
     package mutating func deleteExpired(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
         var draft = newDraft(at: now)
@@ -106,8 +107,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Writes this replica's first change, if it has none yet. A replica that has never written is in no log, so replicas that
-    /// have only heard of it couldn't wait for it.
+    /// Writes this replica's first change, if it has none yet. Without a change, this replica would be in no log, and replicas
+    /// that have only heard of it couldn't wait for it.
     package mutating func writeFirstChange(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return writeNoOp(at: now)
@@ -207,7 +208,8 @@ extension ReplicatedStore {
     /// - Returns: whether the key is new to the keyspace.
     private mutating func prepareKeyForWrite(_ key: ByteString, _ draft: inout DeltaDraft) -> Bool {
         if isExpiredLocally(key) {
-            // Write an `expire` operation, from which a replica that gave the key another expiry learns that this wasn't a DEL.
+            // Write an `expire` operation instead of a `delete`. A replica that has extended the key's expiry restores the key
+            // after an `expire`, but not after a DEL.
             perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
             return true
         }
@@ -244,7 +246,7 @@ extension ReplicatedStore {
 extension ReplicatedStore {
     /// Commits a string value. This is the most common change, so it has a fast path.
     ///
-    /// - Parameter isWhole: true for SET, after which a key without a time to live is permanent; see `wasWrittenBySet`.
+    /// - Parameter isWhole: true if the whole value is replaced, as by SET, and false for a partial edit; see `wasWrittenBySet`.
     private mutating func commitString(
         _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout DeltaDraft
     ) {
@@ -309,9 +311,10 @@ extension ReplicatedStore {
         if let expected { recordCorrection(expected) }
     }
 
-    // Contents are read in separate functions, because holding them during a change would copy them.
+    // A key's contents are read in separate functions, because holding a reference to them during a change would force a copy.
 
-    /// Returns the operation for a mutation, and for an increment also the value that the keyspace now has.
+    /// Returns the action for a mutation that writes or increments, or nil for other mutations. For an increment, `expected`
+    /// holds the value that the keyspace now has.
     private func writeOperation(
         _ mutation: Mutation, _ key: ByteString
     ) -> (Operation.Action, expected: Mutation?)? {
@@ -439,6 +442,6 @@ extension ReplicatedStore {
 }
 
 extension [ObservedSum] {
-    /// The resets sorted by each sum's first change, because dictionaries have no stable order.
+    /// The sums sorted by their first change. Sorting is needed because the sums come from dictionaries, which have no stable order.
     var sortedByStart: [ObservedSum] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

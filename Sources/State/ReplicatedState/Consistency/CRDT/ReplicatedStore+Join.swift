@@ -13,8 +13,8 @@ package enum JoinError: Error, Equatable, Sendable {
     case impostor(ReplicaID)
     /// The replica has left, and must rejoin under a new epoch.
     case sealed(ReplicaID)
-    /// The replica was removed permanently, or may predate the removal of others whose changes are forgotten. None of its epochs
-    /// is accepted.
+    /// The replica was removed permanently, or its state may be older than the removal of replicas that this store has forgotten.
+    /// None of its epochs is accepted.
     case gone(ReplicaID)
     /// The delta's origin and this store disagree about the last change of a departed replica. A state transfer resolves that.
     case disputedEnd(ReplicaID)
@@ -95,8 +95,8 @@ extension ReplicatedStore {
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
             guard let position = replicas.position(of: entry.replica) else {
-                // An unknown dependency is met if it is a sealed or forgotten replica: the delta's writer had seen its last
-                // change, so this store has too, and has forgotten it.
+                // A dependency on an unknown replica is met if that replica is sealed or forgotten. This store has then seen the
+                // replica's last change, and has since dropped its id.
                 return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
             }
             if standings[position].isRetired { return true }
@@ -109,7 +109,7 @@ extension ReplicatedStore {
             replicas.position(of: delta.origin).map { areDependenciesMet(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.remove(index)
-            // Check the delta again, because its origin may have been sealed while it waited for changes that no replica has any more.
+            // Check the delta again, because its origin may have been sealed while the delta was buffered.
             guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(origin),
                 delta.to > seen[origin],
                 replicaWithDisputedEnd(in: delta) == nil

@@ -40,8 +40,8 @@ enum Amendment: Sendable {
 struct KeyStateBeforeChange {
     var kind: ContentKind?
     var expiry: Expiry?
-    /// The key's visible contents and expiry, set if the remote change expires the key without having seen an expiry that was set
-    /// locally.
+    /// The key's visible contents and expiry. Set only if the remote change expires the key without having seen a local change of
+    /// its expiry.
     var kept: (shown: [Mutation], expiry: Expiry)?
 }
 
@@ -74,7 +74,8 @@ extension ReplicatedStore {
     /// Records an amendment if a remote change has conflicted with local ones. `meeting` is the key's state before the change.
     mutating func detectConflict(_ change: Change, _ meeting: KeyStateBeforeChange) {
         let key = change.operation.key
-        // Drop the pending amendment if this is a replayed change from this replica's earlier epoch, which already contains it.
+        // A change with this replica's own name is being replayed from its log. Drop the pending amendment, because the replayed
+        // changes already contain it.
         guard !isLocalChange(change.dot) else {
             amendments[key] = nil
             return
@@ -110,11 +111,12 @@ extension ReplicatedStore {
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
-        // Expire only if there are local writes from before that time, because later writes went to a key that had expired here too.
+        // Expire the key only if it has local writes from before the expiry time. Later writes went to a key that had expired here too.
         if contents.hasValueWritten(until: time, { isLocalChange($0) }) { amendments[key] = .ends(time) }
     }
 
-    /// Handles a remote expiry for a key that had none. If the key was SET here later, schedules clearing that expiry.
+    /// Handles a remote expiry for a key that had none. If a later local SET wrote the key, schedules an amendment that clears
+    /// the expiry.
     private mutating func checkForLaterLocalSet(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
@@ -125,8 +127,8 @@ extension ReplicatedStore {
         amendments[key] = .persists
     }
 
-    /// Handles a remote SET without an expiry that has removed the expiry of a later local SET, by scheduling that expiry to be
-    /// written again.
+    /// Handles a remote SET without an expiry that has removed the expiry of a later local SET. Schedules an amendment that
+    /// writes the local expiry again.
     private mutating func checkForEarlierRemoteSet(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
@@ -211,8 +213,8 @@ extension ReplicatedStore {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
-    /// Returns whether a local string was written by SET rather than by a partial edit. The answer comes from its delta, which
-    /// stays in the log while other replicas may lack it.
+    /// Returns whether a local string was written by SET rather than by a partial edit. The answer comes from the write's delta,
+    /// which stays in the log while other replicas may lack it. Returns true if the delta is no longer in the log.
     private func wasWrittenBySet(_ dot: LocalDot) -> Bool {
         guard let record = log.records(of: dot.replica, from: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
@@ -270,8 +272,8 @@ extension HybridTime {
 extension Cell {
     var hasReimportedValue: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// Returns the cell without its reimported value, if other replicas' sums would add to that value without having seen it;
-    /// otherwise nil.
+    /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless that value wins, and the cell
+    /// has increments that were made without seeing it.
     func withoutReimported(_ replicas: ReplicaTable) -> Cell? {
         guard case .many(var parts) = self, let reimported = winningRegister(replicas),
             reimported.time.isReimported,

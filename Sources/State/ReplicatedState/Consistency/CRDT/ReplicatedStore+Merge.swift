@@ -50,8 +50,8 @@ extension ReplicatedStore {
     package mutating func finishRestoring() {
         isRestoring = false
         joined = []
-        // Make the next delta state the counters of all replicas, including retired ones, because peers can't know whether this
-        // disk has lost some of their changes.
+        // Make the next delta list the counters of all replicas, including retired ones. Peers can't know whether this replica's
+        // disk has lost some of those replicas' changes.
         advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 

@@ -40,7 +40,8 @@ struct SealComparison {
 }
 
 extension ReplicaLifecycle {
-    /// Whether the replica had been forgotten and has only been mentioned again, so that its counter isn't the agreed one.
+    /// Whether this store had forgotten the replica, and registered it again because a delta or an import mentioned it. The
+    /// replica's counter is then not its agreed last counter.
     var wasForgottenEarlier: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTime(raw: 0))
@@ -49,8 +50,7 @@ extension ReplicaLifecycle {
     func agreedEnd(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        // A seen counter of zero isn't a seal: it belongs to a replica that an import has just introduced, and no seal has that
-        // counter.
+        // A seen counter of zero means that an import has just introduced the replica. No seal has that counter.
         case .retired(let time): wasForgottenEarlier || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
@@ -76,8 +76,8 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Returns a sealed replica whose seal the digest's sender lacks, and of which the sender may have more changes than the seal
-    /// covers.
+    /// Returns a sealed replica of which the digest's sender has more changes than this store, and whose seal the digest doesn't
+    /// list. Returns nil if there is none.
     func replicaWithMissedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
             hasAllChanges(of: entry.replica) && counter(of: entry.replica) < entry.counter
@@ -146,7 +146,8 @@ extension ReplicatedStore {
             }
         }
         guard seen[index] > 0 else { return 0 }
-        // Require a state transfer, because even changes that have left no value may have removed values that the sender still has.
+        // Require a state transfer. Even if the departed replica's changes have left no value, they may have removed values that
+        // the sender still has.
         review.requiresTransfer = true
         let participants: Set<UInt64> = participants(inSealOf: replicas.names[index], head)
         if participants.contains(replica.hash) { return seen[index] }
@@ -161,17 +162,18 @@ extension ReplicatedStore {
         return known
     }
 
-    /// Returns the hashes of the replicas that the sender's group knew when it sealed `departed`. That seal covers all changes
-    /// that they had.
+    /// Returns the hashes of the replicas that the sender's group knew when it sealed `departed`. The seal covers all changes of
+    /// `departed` that these replicas had.
     private func participants(inSealOf departed: ReplicaID, _ head: StateImport.Head) -> Set<UInt64> {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
-        // Include this replica if the group has retired an earlier epoch of it without its help, after a clean shutdown or before
-        // a rollback.
+        // Include this replica if the sender's group has retired an earlier epoch of it, after a clean shutdown or before a disk
+        // rollback.
         for (index, name) in replicas.names.enumerated()
         where standings[index] == .left && name.isSucceeded(by: replica) && head.hasRetired(name) {
             hashes.insert(replica.hash)
         }
-        // A replica that has seen more changes of the departed replica's successor than this store has was on the sealer's side.
+        // Include each replica that has seen more changes of the departed replica's next epoch than this store has. Such a
+        // replica was connected to the sealer.
         for (column, successor) in head.replicas.enumerated()
         where departed.isSucceeded(by: successor) && !hasAllChanges(of: successor) {
             for (row, context) in head.contexts.enumerated()
@@ -190,9 +192,10 @@ extension ReplicatedStore {
         review.requiresTransfer = true
     }
 
-    /// Caps the causal contexts of reopened replicas; call it before the counters advance. Retiring declared that all replicas
-    /// had seen everything, which must not extend to the missed changes, or a removal would delete values that its origin never
-    /// had.
+    /// Caps the causal contexts for the replicas whose seals are reopened. Call this before the counters advance.
+    ///
+    /// Retiring a replica declared that all replicas had seen all its changes. That must not extend to the changes that the seal
+    /// missed, or a removal would delete values that its origin never had.
     mutating func limitContexts(_ review: SealComparison) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
@@ -216,7 +219,7 @@ extension ReplicatedStore {
         log.drop(of: 0, upTo: .max)
     }
 
-    /// Returns the keys that still have values from these replicas after a merge with a state that had none.
+    /// Returns, for each of these replicas, the keys that still hold its changes. Replicas without such keys are omitted.
     func possiblyDeletedValues(of indices: [Int]) -> [PossiblyDeletedValues] {
         indices.compactMap { index in
             var keys: [ByteString] = []

@@ -82,9 +82,10 @@ extension ReplicatedStore {
         }
     }
 
-    /// Marks a replica as left. From now on, digests report its counter, and peers rely on that value. Its buffered deltas could
-    /// raise the counter later, although a power failure may have erased them everywhere else. So they are dropped, as are those
-    /// that it may have relayed for other departed replicas. Any replica that has them sends them again.
+    /// Marks a replica as left. From now on, digests report the replica's counter, and peers rely on that value.
+    ///
+    /// The buffered deltas of all departed replicas are dropped. They could raise such a counter later, although a power failure
+    /// may have erased them everywhere else. Any replica that has them sends them again.
     mutating func markLeft(_ index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
@@ -121,7 +122,7 @@ extension ReplicatedStore {
             if closing.isRemoved { removeReplica(closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
-        // Include replicas from which the peer has changes and this store has none.
+        // Also record the peer's counters for replicas of which this store has no changes.
         for entry in version.entries {
             guard let other = replicas.position(of: entry.replica), seen[other] == 0 else { continue }
             closings[position]?[other] = entry.counter
@@ -221,15 +222,16 @@ extension ReplicatedStore {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
-    /// Retires a replica whose changes all live replicas have seen, and raises their contexts. Departed replicas may have stopped
-    /// earlier, with deltas still in flight; those deltas state their own context.
+    /// Retires a replica whose changes all live replicas have seen, and raises the live replicas' causal contexts to include
+    /// those changes. The contexts of departed replicas aren't raised, because their deltas that are still in flight may have
+    /// seen less.
     private mutating func retire(_ index: Int, _ time: HybridTime) {
         markRetired(index, time)
         for other in contexts.indices where isLive(other) { raiseContext(of: other, index, to: .max) }
     }
 
-    /// Marks a replica as retired without raising any causal contexts, as when another store reports it. A live replica whose
-    /// disk has lost data may not have seen all its changes; that replica's first delta states its context.
+    /// Marks a replica as retired without raising any causal contexts, as when another store reports the retirement. A live
+    /// replica whose disk has lost data may lack some of the retired replica's changes. Its first delta then states its context.
     mutating func markRetired(_ index: Int, _ time: HybridTime) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
@@ -250,15 +252,15 @@ extension ReplicatedStore {
         retiredInUse = standings.count { $0.isRetired }
     }
 
-    /// Whether no live peer has any change of the replica.
+    /// Returns whether every live peer has reported that it has no changes of the replica.
     private func isUnseenByPeers(_ index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
     }
 
-    /// Returns whether an earlier epoch of the replica isn't yet fully seen by all. Forgetting this epoch would make that one
-    /// count as forgotten too.
+    /// Returns whether an earlier epoch of the replica isn't retired yet. Forgetting this epoch would make the earlier one count
+    /// as forgotten too.
     private func hasUnretiredEarlierEpoch(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {

@@ -1,10 +1,10 @@
 // Garbage collection of metadata that every replica has seen: see `GarbageCollectionQueue`.
 
 extension ReplicatedStore {
-    /// Records the version vector that another replica reports.
+    /// Records the version vector that another replica reports, and collects garbage.
     ///
-    /// The report is ignored until all of that replica's own changes up to it have arrived, because only its later removals have
-    /// observed that version.
+    /// The report is ignored until the reporter's own changes in that vector have arrived. Those changes may include removals
+    /// that hadn't observed the whole vector.
     package mutating func observe(_ version: VersionVector, of replica: ReplicaID) {
         guard let position = intern(replica), position != 0, seen[position] >= version[replica] else {
             return
@@ -16,8 +16,8 @@ extension ReplicatedStore {
             raiseContext(of: position, other, to: entry.counter)
         }
         if hasSeenAll(version) {
-            // A peer that has seen everything has also seen the retired replicas' seals, the last of which is by a replica that
-            // isn't retired.
+            // A peer that has seen all changes of unretired replicas has also seen the retired replicas' changes, because each
+            // chain of seals ends at an unretired replica.
             for (other, standing) in standings.enumerated() where standing.isRetired {
                 raiseContext(of: position, other, to: .max)
             }

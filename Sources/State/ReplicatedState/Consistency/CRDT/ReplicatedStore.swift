@@ -44,15 +44,15 @@ package struct ReplicatedStore: Sendable {
     var absences = AbsentReplicas()
     /// The maximum number of log bytes that are retained only for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
-    /// The time of the latest seal that this store has seen, and (`horizon`) that of the latest seal whose replica has since been
-    /// forgotten.
+    /// `lastSeal` is the time of the latest seal that this store has seen. `horizon` is the time of the latest seal of a replica
+    /// that has since been forgotten in all its epochs.
     package internal(set) var lastSeal = HybridTime(raw: 0)
     package internal(set) var horizon = HybridTime(raw: 0)
     /// The highest forgotten epoch of each known replica, by replica hash.
     var forgotten: [UInt64: UInt32] = [:]
     /// The hashes of permanently removed replicas. Each is retained as long as one of its epochs is known.
     var removed: Set<UInt64> = []
-    /// The number of retired replicas beyond `retiredInUse` at which the store is scanned for replicas that can be forgotten.
+    /// The store is scanned for replicas to forget once the number of retired replicas exceeds `retiredInUse` by this much.
     var retiredMaximum = Limits.retiredReplicasKept
     /// The number of retired replicas that were still needed after the last scan.
     var retiredInUse = 0
@@ -64,17 +64,17 @@ package struct ReplicatedStore: Sendable {
     package var corrections: [Mutation] = []
     /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
-    /// The draft of the next commit, which holds up to a megabyte of staged strings; see `absorb`.
+    /// The draft of the next commit, which holds up to a megabyte of staged strings; see `stagePlainStrings`.
     var open: DeltaDraft?
     /// A reusable buffer for the next draft's strings.
     var room = CompactWriter()
     /// The encoded deltas that were joined, in order, until they are collected for the durable log.
     package var joined: [[UInt8]] = []
-    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `amend`.
+    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `Amendment`.
     var amendments: [ByteString: Amendment] = [:]
     /// Whether lists may have elements from `mesh state import --anew`; see `HybridTime.isReimported`.
     var hasReimportedLists = false
-    /// Whether the durable log is being replayed. Until `restored` is called, this replica's own deltas are joined too.
+    /// Whether the durable log is being replayed. Until `finishRestoring` is called, this replica's own deltas are joined too.
     var isRestoring = false
     @PlantedDefect package var mutant: Mutant
 
@@ -95,7 +95,7 @@ package struct ReplicatedStore: Sendable {
         case retiresEarly
         /// Changes of a forgotten replica are treated as new.
         case recallsForgotten
-        /// Conflicts cause no follow-up changes; see `amend`.
+        /// Conflicts cause no follow-up changes; see `Amendment`.
         case neverAmends
     }
 

@@ -8,9 +8,9 @@
 //
 //   Once a second, and when they connect, two peers exchange digests of what they have seen. A peer without progress since its
 //   previous digest has lost deltas, which are sent again from that point. Changes that the log no longer holds are sent by state
-//   transfer. `GossipPace` limits digests and repairs if there are many peers.
+//   transfer. GossipPace.swift limits digests and repairs if there are many peers.
 //
-//   The transport may lose, duplicate and reorder messages. The caller must perform the effects in order.
+//   The transport may lose, duplicate and reorder messages. The effects must be performed in order.
 
 import Primitives
 
@@ -60,7 +60,8 @@ package struct StateGossip: Sendable {
 
     /// The group that these replicas belong to.
     let group: StateGroup?
-    /// The number of elements from which a delta isn't joined immediately, but is left in `deferred` for the caller to `join`.
+    /// The number of elements from which a delta counts as large. A large delta isn't joined immediately, but is left in
+    /// `deferred` until `join` is called with it.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `BackgroundWorkState.isSnapshotRunning`.
@@ -69,7 +70,8 @@ package struct StateGossip: Sendable {
     /// there is none.
     private(set) var usedEpoch: UInt32?
 
-    /// The number of peers up to which every replica sends repairs to a peer at each of its digests.
+    /// The number of peers up to which repairs aren't rate-limited. With more peers, repairs back off, and only a few replicas
+    /// relay to a peer at a time.
     package var fewPeers = Limits.gossipFewPeers
 
     package init(group: StateGroup? = nil) { self.group = group }
@@ -195,7 +197,7 @@ extension StateGossip {
             peers[index].refuses = true
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
-        // Accept nothing from a peer that has left or hasn't identified itself: see `ReplicaLifecycle`.
+        // Ignore all other messages from a peer that has left, or that hasn't sent an accepted digest: see `ReplicaLifecycle`.
         guard store.isAdmitted(peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
@@ -254,14 +256,16 @@ extension StateGossip {
         }
     }
 
-    /// Returns whether another epoch of the replica is still active as a peer. The new one then runs from a copy of its disk, and
-    /// admitting it would evict the original. A replica that has merely restarted is admitted at one of its next digests.
+    /// Returns whether another epoch of the replica is still active as a peer. In that case, the new epoch runs from a copy of
+    /// the original's disk, and admitting it would evict the original. A replica that has merely restarted is admitted at one of
+    /// its next digests.
     private mutating func hasOtherActiveEpoch(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
             guard let other = peer.replica, other.hash == replica.hash, other != replica else { continue }
-            // Ask a quiet peer for a digest first, because its silence means nothing until it has been asked.
+            // Ask a quiet peer for a digest first. Such a peer rarely sends digests on its own, so silence doesn't show that it
+            // is gone.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
                 sendDigest(digest(store), wantsAnswer: true, index, now, &effects)

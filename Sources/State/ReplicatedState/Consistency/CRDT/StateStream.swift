@@ -61,7 +61,8 @@ package struct StateExport: Sendable {
 }
 
 package struct StateImport: Sendable {
-    /// The changes that each replica has seen, indexed by the stream's own table of replicas.
+    /// The stream's header, which records the changes that each replica has seen. Its arrays are indexed by the stream's own
+    /// table of replicas.
     struct Head: Sendable {
         /// The replica IDs by index. An unused index holds `ReplicaTable.nobody`.
         var replicas: [ReplicaID]

@@ -42,7 +42,7 @@ struct RaftReads: Sendable {
         return next
     }
 
-    /// Requeues the reads of all unanswered attempts, so that they are sent again under a new context number.
+    /// Requeues the reads of all unanswered attempts, so that they are sent again in a new read-index request.
     mutating func markUnsent(at now: MonotonicTime) {
         waiting = attempts.filter { $0.index == nil }.flatMap(\.ids) + waiting
         attempts.removeAll { $0.index == nil }
@@ -52,15 +52,15 @@ struct RaftReads: Sendable {
 extension RaftCore {
     // MARK: Requests of local clients
 
-    /// Queues a request for the leader to run, and returns its number. The `answered` effect is emitted once with that number,
-    /// despite any failures in between.
+    /// Queues a request for the leader to run, and returns its number. The request is retried after failures. Unless it is
+    /// abandoned, the `answered` effect reports its result once.
     package mutating func submit(_ payload: [UInt8]) -> UInt64 {
         requests.last += 1
         requests.list.append(.init(number: requests.last, payload: payload))
         return requests.last
     }
 
-    /// Stops retrying a request. It may still run.
+    /// Stops retrying a request. The leader may still run it.
     package mutating func abandonRequest(_ number: UInt64) { requests.list.removeAll { $0.number == number } }
 
     func requestID(of request: RaftRequests.Request) -> RaftRequestID {
@@ -165,7 +165,8 @@ extension RaftCore {
             let from = leaderState.reads[offset].from
             leaderState.reads[offset].index = commitIndex
             if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
-            // A follower that requests a read has elected no other leader, so no round is needed if it and the leader form a quorum.
+            // A follower that requests a read has elected no other leader. If that follower and the leader form a quorum, the
+            // read needs no heartbeat round to confirm the leadership.
             if quorumValue(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
             if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true

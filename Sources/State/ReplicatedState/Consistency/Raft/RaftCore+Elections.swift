@@ -164,7 +164,7 @@ extension RaftCore {
 
     // MARK: Stepping down as leader
 
-    /// Returns whether a majority has responded recently. If not, that majority may have elected another leader.
+    /// Returns whether a majority has responded within two election timeouts. If not, the others may have elected another leader.
     mutating func checkQuorum(at now: MonotonicTime) -> Bool {
         guard let leaderState, mutant != .leadsForever else { return true }
         let heard = quorumValue { id in

@@ -7,9 +7,10 @@ extension RaftCore {
         return commitIndex >= leaderState.first && log.membersIndex <= commitIndex && !log.members.isJoint
     }
 
-    /// Starts a two-step membership change. If the group has a witness (a voter without data), only the learners can change.
+    /// Starts a membership change, using joint consensus if the voters change. If the group has a witness (a voter without data),
+    /// only the learners can change.
     ///
-    /// - Returns: false if the change can't begin now.
+    /// - Returns: false if the change is invalid, or can't begin now.
     package mutating func change(
         voters: [RaftNodeID], learners: [RaftNodeID], at now: MonotonicTime
     ) -> Bool {
@@ -29,7 +30,7 @@ extension RaftCore {
     /// Adds a witness (a voter without data) to a group of two voters, or removes it. No joint consensus is needed, because a
     /// commit requires both voters before and after the change.
     ///
-    /// - Returns: false if the change can't begin now.
+    /// - Returns: false if the change is invalid, or can't begin now.
     package mutating func change(witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
         var members = log.members
         guard canChangeMembership, members.voters.count == 2, (members.witness == nil) != (witness == nil)
@@ -60,7 +61,9 @@ extension RaftCore {
         }
     }
 
-    /// Promotes learners that have caught up to voters. In a pair with a witness, demotes an unresponsive voter to learner.
+    /// Adjusts the membership on the leader: promotes learners that have caught up, replaces unresponsive voters, and removes an
+    /// unresponsive witness. In a pair with a witness, demotes an unresponsive voter to learner. A leader that is no longer a
+    /// voter steps down.
     mutating func reviewMembership(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members

@@ -154,7 +154,8 @@ extension RaftCore {
         let agreed =
             mutant == .countsWitness
             ? members.electionQuorumValue(reached) : members.commitQuorumValue(reached)
-        // Commit only by an entry of the current term, because an entry of an earlier term may be replaced even if a majority has it.
+        // Advance the commit index only to an entry of the current term. An entry of an earlier term may be replaced even if a
+        // majority has it.
         if agreed > commitIndex, log.term(at: agreed) == hardState.currentTerm || mutant == .commitsOldTerm {
             advanceCommitIndex(to: agreed)
         }
@@ -216,7 +217,7 @@ extension RaftCore {
         var peer = leaderState.peers[peerIndex]
         var previous = RaftPosition()
         if peer.id == log.members.witness {
-            // Send the witness only a durable position, so that a replica has the entries up to it even after a crash.
+            // Send the witness only a position that is durable on the leader, so that the entries up to that position survive a crash.
             if log.members.isWitnessCounted, let term = log.term(at: durableIndex) {
                 previous = RaftPosition(index: durableIndex, term: term)
             }

@@ -62,11 +62,13 @@ extension RaftCore {
         } else {
             leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: offset)
         }
-        // After a repeated offset or the last chunk, resend only with the next heartbeat, until the follower has stored the snapshot.
+        // Don't send another chunk right away if the follower has made no progress or has all chunks. The next heartbeat resends
+        // it, until the follower has stored the snapshot.
         leaderState?.peers[peerIndex].isAwaitingReply = offset == before || offset == snapshot.bytes
     }
 
-    /// Compacts the log, given that the caller has saved a snapshot of all entries up to `index`.
+    /// Compacts the log up to `index`. A snapshot that covers these entries must already be saved. If `keepsEntries` is true,
+    /// some recent entries stay in memory for lagging followers.
     package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commitIndex)
         let largest = log.startIndex(ofLast: configuration.bytesKept, through: index)
@@ -121,7 +123,7 @@ extension RaftCore {
         emit(.install(snapshot))
     }
 
-    /// Finishes installing a snapshot, after the caller has written it to disk and loaded its state.
+    /// Finishes installing a snapshot. Call this after performing the `install` effect.
     package mutating func finishSnapshotInstall(at now: MonotonicTime) {
         guard let snapshot = installing else { return }
         installing = nil

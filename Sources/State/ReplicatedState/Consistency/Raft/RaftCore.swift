@@ -51,7 +51,7 @@ package struct RaftCore: Sendable {
     var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
     /// Replicas whose link is down.
     var disconnected: [RaftNodeID] = []
-    /// Replicas whose link is congested, as reported by the caller. They are sent no entries and no retries.
+    /// Replicas whose link the transport reports as congested. They are sent no entries and no retries.
     package var congested: [RaftNodeID] = []
     /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected.
     var isLeaderless = true

@@ -1,6 +1,6 @@
 /// An action that `RaftCore` asks its owner to perform.
 package enum RaftEffect: Hashable, Sendable {
-    /// Append the record to the durable log, and call `persisted` once it is on disk.
+    /// Append the record to the durable log, and call `handlePersisted` once it is on disk.
     case persist(RaftRecord)
     case send(to: RaftNodeID, RaftMessage)
     /// Apply the entry to the committed state, unless `isRepeated` says that its request has already run. Indices are consecutive.
@@ -19,7 +19,7 @@ package enum RaftEffect: Hashable, Sendable {
     case readable([UInt64])
     /// After performing all other effects, call `provideSnapshot` with the committed state, because a follower needs compacted entries.
     case snapshotWanted
-    /// Replace all data on disk with this snapshot, load its state, and call `installed`.
+    /// Replace all data on disk with this snapshot, load its state, and call `finishSnapshotInstall`.
     case install(RaftSnapshot)
     /// Another replica has violated the protocol. Its message is ignored.
     case fault(String)

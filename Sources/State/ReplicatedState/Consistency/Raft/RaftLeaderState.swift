@@ -22,7 +22,7 @@ struct RaftPeer: Sendable {
     var inFlightBytes = 0
     /// Whether a probe or snapshot chunk is in flight.
     var isAwaitingReply = false
-    /// The size of the entries in the outstanding probe, minus the bytes that should have arrived by now.
+    /// The size of the entries in the outstanding probe, reduced at each heartbeat by the bytes that the link should have carried.
     var probeBytes = 0
     /// The number of heartbeat intervals without progress while entries are in flight.
     var idleHeartbeats = 0

@@ -77,7 +77,7 @@ struct RaftLog {
         return RaftPosition(index: index, term: term(at: index) ?? 0)
     }
 
-    /// The index before the longest run of entries that ends at `index` and fits in `bytes`.
+    /// Returns the index of the entry before the longest run of entries that ends at `index` and fits in `bytes`.
     func startIndex(ofLast bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
         while let entry = self[start], entry.approximateSize <= left {

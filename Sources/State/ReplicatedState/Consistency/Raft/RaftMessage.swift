@@ -19,7 +19,7 @@ package struct RaftMessage: Hashable, Sendable {
         case appendEntriesReply(AppendEntriesReply)
         /// The leader's commit index, capped at the receiver's match index. It has no reply.
         case committed(UInt64)
-        /// Requests a read index from the leader. The value is a context number, which is new for each attempt.
+        /// Requests a read index from the leader. The value identifies the attempt, and the reply echoes it.
         case readIndex(UInt64)
         case readIndexReply(UInt64, index: UInt64)
         case request(RaftRequestID, [UInt8])

@@ -22,7 +22,7 @@ struct RaftSessions: Hashable {
         /// The request is the next in sequence, and should be run.
         case next
         case answered([UInt8])
-        /// The request is from an earlier start of its replica, is already answered or abandoned, or arrived out of order.
+        /// The request is from an earlier start of its replica, arrived out of order, or its answer is no longer needed.
         case dropped
     }
 

@@ -73,7 +73,7 @@ package enum RaftRecord: Hashable, Sendable {
     /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
     case hardState(HardState)
-    /// Restarts the log after this position, when a new group forms or a witness advances its position.
+    /// Starts an empty log after this position. Written when a new group forms, or when a witness records a later position.
     case begin(RaftPosition, RaftMembership)
 
     var type: UInt8 {

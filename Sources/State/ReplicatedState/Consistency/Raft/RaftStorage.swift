@@ -18,7 +18,7 @@ package struct RaftStorage: Sendable {
         /// The log was opened and replayed. `records` is the number of its last record.
         case opened(PersistentState, records: UInt64)
         case refused(StateLogError)
-        /// The log is readable, but has a gap between its entries.
+        /// The log is readable, but has a gap between its entries, or a snapshot or record that can't be decoded.
         case gapped
         case persisted(through: UInt64)
         /// Call `save` after performing all other effects of this turn.
@@ -60,8 +60,7 @@ package struct RaftStorage: Sendable {
         withLog(&effects) { log, out in log.open(effects: &out) }
     }
 
-    /// Appends a record however slow the disk is, because `RaftCore` has already applied it. Backpressure applies to incoming
-    /// requests instead.
+    /// Appends a record without backpressure, because `RaftCore` has already applied it. Incoming requests are throttled instead.
     package mutating func append(_ record: RaftRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {

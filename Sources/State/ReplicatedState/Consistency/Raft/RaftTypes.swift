@@ -98,8 +98,8 @@ package struct RaftConfiguration: Hashable, Sendable {
     package var entriesKept: UInt64
     /// The maximum total size of the compacted entries that stay in memory.
     package var bytesKept = Limits.raftBytesKept
-    /// The lowest incarnation number for this start. The caller derives it from the clock, because a rolled-back disk would
-    /// repeat an incarnation, and the group would mistake new requests for already answered ones.
+    /// The lowest incarnation number for this start, derived from the clock. Otherwise a rolled-back disk would repeat an
+    /// incarnation, and the group would mistake new requests for already answered ones.
     package var leastIncarnation: UInt64 = 0
     /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
     package var batchBytes: Int

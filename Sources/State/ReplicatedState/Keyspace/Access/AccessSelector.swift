@@ -15,8 +15,8 @@ struct AccessSelector {
 
     private(set) var keys: [KeyPattern] = []
     private(set) var channels: [ByteString] = []
-    /// The rules in order, beginning with `+@all` or `-@all`. They are stored as rules, so that a category also covers the
-    /// commands that a later release adds to it.
+    /// The command rules in order, beginning with `+@all` or `-@all`. Storing the rules rather than the resulting commands lets a
+    /// category also cover the commands that a later release adds to it.
     private(set) var commandRules: [String] = ["-@all"]
     /// Whether the rules allow each command, indexed by command number.
     private var allowed = [Bool](repeating: false, count: CommandTable.standard.numbered.count)

@@ -5,7 +5,7 @@ import Primitives
 struct AccessUser {
     private(set) var isOn = false
     private(set) var needsNoPassword = false
-    /// `sanitize-payload` or `skip-sanitize-payload`, which is only reported back: every payload is checked.
+    /// The flag `sanitize-payload` or `skip-sanitize-payload`, if one was set. The flag is only reported back, and has no effect.
     private var sanitizing: ByteString?
     /// The SHA-256 hashes of the passwords, in hexadecimal.
     private(set) var passwords: [ByteString] = []
@@ -16,7 +16,7 @@ struct AccessUser {
     /// The initial definition of the default user, which allows everything without a password.
     static let unrestricted = AccessUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
 
-    /// Whether the user is enabled and needs no password. If the default user is, connections need no AUTH.
+    /// Whether the user is enabled and needs no password. If this holds for the default user, connections need no AUTH.
     var allowsPasswordlessLogin: Bool { isOn && needsNoPassword }
 
     var flags: [ByteString] {
@@ -33,8 +33,8 @@ struct AccessUser {
 
     init() {}
 
-    /// Creates a user from stored rules. A rule that names a command of a later release is skipped; any other invalid rule
-    /// results in a user without permissions.
+    /// Creates a user from stored rules. A rule that names an unknown command, such as one of a later release, is skipped unless
+    /// it is in parentheses. Any other invalid rule results in a user without permissions.
     init(stored rules: [ByteString]) {
         for rule in rules {
             do { try apply(rule) } catch {

@@ -166,8 +166,8 @@ extension StateServer {
 
     private static let signature: ByteString = "MESH.AS"
 
-    /// Returns the calls prefixed with `MESH.AS` and the client's user name, which is empty if the client hasn't signed in. Calls
-    /// of an unmodified default user get no prefix.
+    /// Returns the calls, each prefixed with `MESH.AS` and the client's user name. The name is empty if the client hasn't signed
+    /// in. Calls of an unmodified default user get no prefix.
     func prefixedWithUser(_ calls: ForwardedCalls, by client: StateClient) -> ForwardedCalls {
         guard client.user != AccessUser.defaultName || administration.users[client.user] != nil else {
             return calls

@@ -123,7 +123,7 @@ struct BitField {
     }
     var minimumValue: Int64 { isSigned ? -maximumValue - 1 : 0 }
 
-    /// Returns true if the sum exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
+    /// Returns true if `base + added` exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
     func overflows(_ base: Int64, _ added: Int64) -> Bool? {
         guard isSigned else {
             let value = UInt64(bitPattern: base)

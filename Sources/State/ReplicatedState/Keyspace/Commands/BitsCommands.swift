@@ -108,7 +108,8 @@ extension Keyspace {
         return sum
     }
 
-    /// Calls `visit` with each byte that overlaps `bits`, until it returns false. Bits outside the range are cleared with `mask`.
+    /// Calls `visit` with the index, value and mask of each byte that overlaps `bits`, until `visit` returns false. The mask
+    /// selects the bits inside the range; the value's other bits are cleared.
     private static func forEachByte(
         _ bits: Range<Int>, of bytes: [UInt8], _ visit: (Int, UInt8, _ mask: UInt8) -> Bool
     ) {
@@ -145,7 +146,7 @@ extension Keyspace {
             found = index * 8 + wanted.leadingZeroBitCount
             return false
         }
-        // Unless the caller gave an end offset, the string is treated as followed by zero bits.
+        // Unless the command has an end offset, the string is treated as followed by zero bits.
         let isOpen = bit == 0 && arguments.count < 5
         reply.integer(found ?? (isOpen ? string.count * 8 : -1))
     }

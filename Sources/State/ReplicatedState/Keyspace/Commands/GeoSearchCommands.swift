@@ -63,7 +63,7 @@ extension Keyspace {
         for one in found { write(one, query) }
     }
 
-    /// Parses the arguments before the options.
+    /// Parses the centre and radius that precede the options of GEORADIUS and GEORADIUSBYMEMBER. For GEOSEARCH, returns an empty query.
     private func parseCenterAndRadius(_ form: GeoCommandVariant, _ sorted: SortedSetObject?)
         throws(RedisError) -> GeoQuery
     {
