@@ -95,7 +95,7 @@ final class ChildChannel {
 
     // MARK: Receiving
 
-    /// Performs one read from the socket. Call `next` afterwards to get the frames.
+    /// Performs one read from the socket. Call `nextFrame` afterwards to get the frames.
     func readAvailable() -> ReadResult {
         input.removeSubrange(..<start)
         start = 0
@@ -144,7 +144,7 @@ final class ChildChannel {
         }
     }
 
-    /// Removes and returns the descriptor that arrived with the last frame. The caller must close it.
+    /// Removes and returns the oldest received descriptor, or nil if there is none. The code that takes the descriptor must close it.
     func takeDescriptor() -> Int32? { arrived.isEmpty ? nil : arrived.removeFirst() }
 }
 

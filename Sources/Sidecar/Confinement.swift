@@ -10,8 +10,8 @@ extension Confinement {
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.namespaces + SystemCalls.admin + SystemCalls.state
 
-    /// The capabilities needed to enter the two network namespaces and create sockets there. The threads that enter them then
-    /// drop the first capability, and the rest of the process keeps only the last.
+    /// The capabilities needed to enter the two network namespaces and create sockets there. Threads drop some of them later: see
+    /// `restrictNamespaceThread` and `restrictEventLoopThread`.
     private static let sidecarCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_ADMINISTER) | 1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts
 
@@ -27,7 +27,7 @@ extension Confinement {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }
 
-    /// Drops all capabilities except binding ports below 1024, which listeners for peers' ports need. Call this on the event
-    /// loop's thread after the namespace threads have started.
+    /// Drops all capabilities except binding ports below 1024, because the sidecar listens on the same ports as its peers. Call
+    /// this on the event loop's thread after the namespace threads have started.
     static func restrictEventLoopThread() { _ = mesh_keep_capabilities(lowPorts) }
 }

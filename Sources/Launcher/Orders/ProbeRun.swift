@@ -15,8 +15,8 @@ struct ProbeRun {
 
     private static let lineBytesMaximum = 1_024
 
-    /// Runs the probe and exits: with 0 if healthy, otherwise with 1 after printing the reason to stdout. The client enforces the
-    /// timeout.
+    /// Runs the probe and exits: with 0 if healthy, otherwise with 1 after printing the reason to stdout. The process that
+    /// requested the probe enforces the timeout.
     func run() -> Never {
         if let reason = failureReason() {
             StandardStreams.write(Array("\(reason)\n".utf8), to: 1)
@@ -43,8 +43,8 @@ struct ProbeRun {
         return ProbeRun.diagnose(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
     }
 
-    /// Returns the listening sockets for the port from the kernel's socket table, or nil if that is unavailable. This avoids
-    /// connecting, because a program may accept only one connection and can't distinguish a probe from a caller.
+    /// Returns the port's listening sockets from the kernel's socket table, or nil if the table can't be read completely. This
+    /// avoids connecting, because a program may accept only one connection and can't distinguish a probe from a real client.
     private func listeners() -> [mesh_listener]? {
         let diagnosis = mesh_diagnosis_socket()
         guard diagnosis >= 0 else { return nil }

@@ -5,8 +5,8 @@
 //   launcher ── a connection for each run of a program ──► init ── fork ──► the program
 //       ◄───────────────────── exit status ─────────────────┘
 //
-//   The workload's first process is a placeholder that only keeps the namespaces alive. A `ProgramSupervisor` decides which programs
-//   start, and when the workload exits.
+//   The workload's first process runs no program, and only keeps the namespaces alive. A `ProgramSupervisor` decides which
+//   programs start, and when the workload exits.
 
 import CLinuxShims
 import Glibc
@@ -119,7 +119,7 @@ struct ProgramGroup {
         let program = programs.entries[index].program
         var order = ProgramExecRequest(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
-            // The program's `ExecutionContext` supplies the rest.
+            // Init takes the environment and working directory from the program's `ExecutionContext`.
             let part = plan.parts.first { $0.name == program.name }
             order.words = (part?.command ?? plan.command).map(\.bytes)
             order.program = program.name

@@ -18,7 +18,7 @@ struct ExecutionContext {
     var tree: ProgramNamespace.MountTree?
     let environment: WorkloadEnvironment
     let directory: SystemText?
-    /// Whether the workload keeps the caller's IDs, and so has no capabilities.
+    /// Whether the workload keeps the IDs of the user who launched it, and so has no capabilities.
     let isKept: Bool
     /// The workload's address in the mesh.
     let own: UInt32

@@ -134,8 +134,8 @@ struct RequestedPrograms {
     }
 
     private func context(of order: ProgramExecRequest) throws(LaunchFailure) -> ExecutionContext {
-        // A configured program without its own image uses the workload's default context, because it outlives restarts of the
-        // main program.
+        // A configured program without its own image uses the workload's default context, because that context stays valid when
+        // the main program restarts.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
         if let context = contexts[program] { return context }
         let names = contexts.keys.sorted().joined(separator: ", ")
@@ -162,7 +162,8 @@ struct RequestedPrograms {
         return order
     }
 
-    /// Attaches a client to the running program named `program`, so that it can stop just that program.
+    /// Attaches a client to the running program named `program`, so that the client can signal that program and receive its exit
+    /// status.
     private mutating func attachToProgram(_ index: Int, _ program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {

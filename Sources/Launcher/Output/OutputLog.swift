@@ -55,7 +55,7 @@ struct OutputLog {
 
     // MARK: Reading
 
-    /// Reads up to a pipe's capacity from stream `index` and logs it. Returns false if there was nothing to read.
+    /// Reads up to a pipe's capacity from stream `index` (0 for stdout, 1 for stderr) and logs it. Returns false if nothing was read.
     @discardableResult
     mutating func readStream(_ index: Int) -> Bool {
         guard readers[index] >= 0 else { return false }

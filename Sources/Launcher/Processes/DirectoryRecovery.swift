@@ -23,8 +23,8 @@ struct DirectoryRecovery {
         return true
     }
 
-    /// Stops watching and ignores the notification signal. If left pending, it would kill the launcher instead of the program's
-    /// exit signal.
+    /// Stops watching and ignores the notification signal. A pending notification could otherwise kill the launcher with the
+    /// wrong signal when the launcher re-raises the signal that ended the program.
     mutating func stop() {
         notice.removeAll()
         signal(notice.signal, SIG_IGN)
@@ -37,8 +37,8 @@ struct DirectoryRecovery {
     /// - Returns: the new directory, if it was recreated.
     mutating func check(_ directory: InstanceDirectory, _ plan: LaunchPlan) -> InstanceDirectory? {
         next = nil
-        // Don't retry when launched for another user: the node has also lost that user's grant of the workload's name. The
-        // missing directory makes the runner restart the launch.
+        // Don't retry after a failure if root launched the workload for another user, because the node has also lost that user's
+        // right to the workload's name. The missing directory makes the runner restart the launch.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.removeAll()
         notice.watch(directory.path, for: .deleted)

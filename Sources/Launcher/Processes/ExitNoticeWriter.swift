@@ -5,7 +5,7 @@ import Workloads
 struct ExitNoticeWriter {
     let descriptor: Int32
 
-    /// Opens the FIFO. Returns nil if the launch has no runner, or the runner is from an earlier release.
+    /// Opens the FIFO. Returns nil if opening fails, or if no runner passed a FIFO. Runners of earlier releases pass none.
     init?() {
         guard let path = Directories.environment(ExitNotice.variableName) else { return nil }
         // Open for reading too, so that the notice stays in the FIFO while no runner has it open.

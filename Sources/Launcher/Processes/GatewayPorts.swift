@@ -1,8 +1,8 @@
 // The host sockets of a gateway (a launch without a program). The launcher opens and closes them at the sidecar's request,
-// because a sidecar can't bind ports below 1024, and holds them open while the sidecar is replaced.
+// because a sidecar can't bind ports below 1024. The sockets stay open while the sidecar is replaced.
 //
-// `mesh forward` opens its own sockets, and sends each over standard input with its `publish` entry. It receives one byte for
-// each client that wasn't served. The launch exits when `mesh forward` closes its end.
+// `mesh forward` opens its own sockets, and sends each over standard input with its `publish` entry. The launcher sends back one
+// byte for each client that wasn't served. The launch exits when `mesh forward` closes its end.
 
 import Glibc
 import Primitives
@@ -28,7 +28,8 @@ struct GatewayPorts {
         if channel >= 0 { Descriptors.makeNonBlocking(channel) }
     }
 
-    /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed.
+    /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed. Under `mesh
+    /// forward`, does nothing until the socket has arrived.
     mutating func open(_ line: Publication, for sidecar: SidecarSupervision) {
         if let known = sockets.first(where: { $0.line.sharesSocket(of: line) }) {
             return sidecar.send(.port(line, failure: 0), [known.descriptor])

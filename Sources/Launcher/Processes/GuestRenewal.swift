@@ -55,7 +55,8 @@ struct GuestRenewal {
         return CertificateLifetime(of: issuer)
     }
 
-    /// Joins the domain before the node starts, unless the certificate is still valid. In that case no manager needs to be reachable.
+    /// Joins the domain unless the certificate is still valid, so a guest with a valid certificate can start while no manager is
+    /// reachable. Call this before the node starts.
     mutating func joinIfNeeded() throws(LaunchFailure) {
         if let lifetime, WallTime.current() < lifetime.end { return }
         guard ChildProcess.wait(for: try start()) == 0 else {
@@ -84,8 +85,8 @@ struct GuestRenewal {
 
     func cancel() { if let process { kill(process, SIGKILL) } }
 
-    /// The inode numbers and ctimes of the token, policy and trust bundle. A new token, a cancellation in the policy or the
-    /// removal of a manager can each require a renewal.
+    /// The inode numbers and ctimes of the token, policy and trust bundle. The certificate may need renewal if the token is
+    /// replaced, the policy cancels it, or a manager is removed.
     private var currentStamps: [Int] {
         [tokenFile, paths.policyFile, paths.trustBundleFile].flatMap { (path: String) -> [Int] in
             var status = stat()

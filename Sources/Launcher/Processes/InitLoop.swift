@@ -26,8 +26,7 @@ struct InitLoop {
     /// A service that exits successfully before this time has probably daemonized.
     private var daemonizeDeadline: MonotonicTime?
 
-    /// How long after the stop signal to suggest `init: true`. This is shorter than the default stop timeout, after which init is
-    /// killed.
+    /// How long after the stop signal to suggest `init: true`. The hint must come before the default stop timeout, when init is killed.
     private static let initHintSeconds: UInt64 = 8
 
     init(
@@ -80,7 +79,8 @@ struct InitLoop {
         return Int32(clamping: (due - MonotonicTime.current()).milliseconds + 1)
     }
 
-    /// Suggests `init: true`. Node.js, for example, re-raises SIGTERM, which the kernel drops for PID 1.
+    /// Suggests `init: true` if the program, as PID 1, has outlasted the stop signal. Node.js, for example, re-raises SIGTERM,
+    /// which the kernel drops for PID 1.
     private mutating func printInitHintIfDue() {
         guard let due = initHintAt, due <= MonotonicTime.current() else { return }
         initHintAt = nil
@@ -96,8 +96,8 @@ struct InitLoop {
                 reap()
             } else if follower?.handleSignal(signal) != true {
                 recordStopRequest(signal.number)
-                // Record signals sent by processes, to detect forwarded duplicates. The launcher doesn't forward terminal
-                // signals, so handle those here.
+                // Record a signal that a process sent, to recognize a duplicate that the launcher forwards. The launcher doesn't
+                // forward signals from the terminal, so handle those here.
                 if signal.code <= 0 {
                     direct.record(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {
@@ -177,7 +177,8 @@ struct InitLoop {
         }
     }
 
-    /// Warns that AppArmor may have caused the failure, because the program's "Permission denied" suggests a wrong owner or mode.
+    /// Warns that AppArmor may have caused the program's failure. The program's own "Permission denied" would misleadingly
+    /// suggest a wrong file owner or mode.
     private func warnAboutProfile(_ label: SecurityModule.Label) {
         StandardStreams.printError(
             "\(orphans.program) ran under the host's AppArmor profile \(label.profile); "

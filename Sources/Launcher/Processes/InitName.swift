@@ -1,7 +1,8 @@
 // Sets the name under which init appears in process lists.
 //
-// Init treats a signal that it receives as proof that the whole process group received it (`DirectSignals`). So a command that
-// signals launchers by name or options must not match init. A command that matches the program's arguments also matches init.
+// Init assumes that a signal sent to it also reached the program (`DirectSignals`). So a command such as pkill(1) must not match
+// init when it selects launchers by name or options. A command that selects by the program's arguments matches both init and the
+// program.
 
 import CLinuxShims
 import Glibc

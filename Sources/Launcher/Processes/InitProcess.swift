@@ -92,7 +92,8 @@ struct InitProcess {
         return (child, context, contexts)
     }
 
-    /// Forks the workload's first process into the inner user namespace. With several programs it is a placeholder, and never PID 1.
+    /// Forks the workload's first process into the inner user namespace. With several programs, that process only keeps the
+    /// namespaces alive, and never runs as PID 1.
     private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramNamespace?) {
         if plan.configuration.programs.isEmpty, let tree = try mountTreeForPID1() {
             let (child, namespace) = try ProgramNamespace.start(in: tree, user: nil, body)

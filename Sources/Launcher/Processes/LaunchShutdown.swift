@@ -67,8 +67,8 @@ final class LaunchShutdown {
         }
     }
 
-    /// Kills the builder and init. Processes that aren't known yet exit when the launcher closes its
-    /// channels.
+    /// Stops the namespace builder, init, the Docker API server and any guest renewal. A process whose PID isn't known yet exits
+    /// when the launcher closes its channels.
     private func abortStartup() {
         if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
         supervisor.docker?.stopServer()
@@ -132,8 +132,8 @@ final class LaunchShutdown {
                 + "delivered; the affected connections were reset")
     }
 
-    /// Stops the node if the launcher is PID 1 of a container, where it has adopted the node and would otherwise wait for it. The
-    /// node can't outlive PID 1 anyway.
+    /// Stops the node if the launcher is PID 1 of a container. The launcher has then adopted the node, and would wait for it
+    /// forever. The node can't outlive PID 1 anyway.
     private func stopAdoptedNode() {
         guard supervisor.launcher == 1, let node = NodeStart.listenerPID(supervisor.plan.paths.topicsSocket),
             node > 1
@@ -144,8 +144,7 @@ final class LaunchShutdown {
     private func handleSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {
-            // Keep draining if the runner's signal requests a replacement: the runner allows the stop timeout, and signals again
-            // after it.
+            // Keep draining if the signal is the runner's request for a graceful stop. The runner signals again after the stop timeout.
             let isLeaving: Bool = signal.code == -1 && signal.value == LaunchProtocolLevel.leaveValue
             guard [SIGINT, SIGTERM, SIGHUP, SIGQUIT].contains(signal.number), !isLeaving,
                 !supervisor.signals.ignores(signal.number)

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 struct LeaseWatch {
-    /// When `refreshDeadline` is to be called, in nanoseconds.
+    /// The monotonic time at which to call `refreshDeadline`, in nanoseconds.
     private(set) var next: UInt64 = 0
     private let path: String
     private var deadline: UInt64?

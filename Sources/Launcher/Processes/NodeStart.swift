@@ -45,9 +45,9 @@ enum NodeStart {
             standing: wanted)
     }
 
-    /// Starts the node for a sidecar that finds none. Does nothing for the system node, which only root can start.
+    /// Starts the node when a sidecar reports that none is running. Does nothing for the system-wide node, which only root can start.
     ///
-    /// - Parameter givesUp: whether to report the last node's error instead of retrying.
+    /// - Parameter givesUp: whether to throw the last node's error, if it left one, instead of retrying.
     static func startForSidecar(_ paths: MeshPaths, givesUp: Bool) throws(LaunchFailure) {
         var status = stat()
         guard lstat(paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else { return }
@@ -55,7 +55,8 @@ enum NodeStart {
         try ensureRunning(paths, programs: try ExecutableLocator.forCurrentExecutable())
     }
 
-    /// Periodically restarts the node if it has exited. Intended for a caller that polls every 2 ms, passing its attempt count.
+    /// Restarts the node if it has exited, on a fraction of the calls. Call this from a loop that polls every 2 ms, passing the
+    /// attempt count.
     static func retryStartIfDue(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
@@ -76,7 +77,8 @@ enum NodeStart {
 
     private static func errorFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
 
-    /// Returns the PID of the process that listens on the socket at `path`, 0 if its PID is unknown, or nil if nothing listens.
+    /// Returns the PID of the process that listens on the socket at `path`. Returns 0 if the listener belongs to another user or
+    /// its PID is unknown, and nil if connecting fails.
     static func listenerPID(_ path: String) -> pid_t? {
         // EAGAIN means that a process is listening, but its backlog is full.
         guard let socket = Socket.connected(to: path, isBlocking: false) else {
@@ -87,7 +89,7 @@ enum NodeStart {
         return peer.process
     }
 
-    /// Throws if `directory` isn't writable. Otherwise only the node would notice, and it couldn't write the error to its log.
+    /// Throws if `directory` isn't writable. Without this check, the node would fail with no way to log the error.
     private static func requireWritable(
         _ directory: String, _ what: String, _ variable: String
     ) throws(LaunchFailure) {
@@ -123,8 +125,8 @@ extension NodeStart {
     private static let replacementsMaximum: Int = 3
     private static let replacementPeriodSeconds: Int = 3_600
 
-    /// Records a node replacement by appending a byte to a file. Without a limit, launches that each have some better limit would
-    /// keep replacing the node.
+    /// Counts a node replacement by appending a byte to a file. Replacements are limited, because launches that are each better
+    /// in a different resource limit would otherwise keep replacing the node.
     ///
     /// - Returns: false if there have been too many recent replacements, or the count can't be updated.
     private static func countReplacement(_ paths: MeshPaths) -> Bool {

@@ -28,7 +28,8 @@ enum NodeSystemdUnit {
             && directories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
     }
 
-    /// Asks systemd to start the node. Returns false if that failed, in which case the caller must start it directly.
+    /// Asks systemd to start the node. Returns false if the unit is unavailable or didn't start; the node must then be started
+    /// directly.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
         guard isAvailable, case .found(let systemctl) = ExecutableLocator.search(SystemText("systemctl"))

@@ -1,5 +1,5 @@
-// Relays sd_notify(3) messages for the workload, which can't reach the service manager's socket and whose PID the manager doesn't
-// know. The launcher is the service's main process, and sends the messages on its behalf.
+// Relays sd_notify(3) messages for the workload. The workload can't reach the service manager's socket, and the manager doesn't
+// know its PID. The launcher is the service's main process, so it sends the messages on the workload's behalf.
 
 import CLinuxShims
 import Glibc

@@ -29,7 +29,7 @@ struct OrphanedProcesses {
 
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
-    /// Records whether the program's process has executed another command. Must be called before that process is reaped.
+    /// Records whether the program is a helper daemon that has executed another command. Must be called before `process` is reaped.
     mutating func detectWrapper(at process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program), let name = FileBytes.text("/proc/\(process)/comm")
         else {
@@ -90,7 +90,7 @@ struct OrphanedProcesses {
         return "to keep \(first) running, start it in the foreground"
     }
 
-    /// Returns the live processes of this PID namespace, except init (the caller) and those in `sessions`.
+    /// Returns the live processes of this PID namespace, except the current process (init) and those in `sessions`.
     private static func liveProcesses(besides sessions: Set<pid_t>) -> [Process] {
         FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
             process in

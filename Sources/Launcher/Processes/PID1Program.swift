@@ -21,8 +21,8 @@ struct PID1Program {
     private static let pauseMicroseconds: useconds_t = 2_000
     /// The maximum number of times to read the signal masks of a program that blocks the signal and never sleeps.
     private static let readingsMaximum = 50
-    /// How often the program must be seen sleeping with the signal blocked to count as waiting for it. Two is too few for a shell
-    /// that forks continuously.
+    /// How many times the program must be seen sleeping with a signal blocked before it counts as waiting for that signal. Two
+    /// observations are too few for a shell that forks continuously.
     private static let sleepsMinimum = 8
     /// The maximum number of checks while waiting for the program to stop, which add up to one second.
     private static let stopReadingsMaximum = 500
@@ -59,8 +59,8 @@ struct PID1Program {
         return false
     }
 
-    /// Stops the program and checks its masks again. They appear empty during sigtimedwait(2), as used by tini, and stopping
-    /// interrupts that call.
+    /// Stops the program and checks its signal masks again. The masks look empty while a program such as tini waits in
+    /// sigtimedwait(2), and stopping interrupts that call. The program is resumed unless the signal is unhandled.
     private func isUnhandledWhenStopped(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
         for _ in 0..<PID1Program.stopReadingsMaximum {
@@ -87,7 +87,7 @@ package struct SignalMasks: Equatable, Sendable {
     /// The mask of signals that are caught or ignored.
     private let handled: UInt64
 
-    /// Parses the contents of /proc/PID/status. Returns nil if the process has exited.
+    /// Parses the contents of /proc/PID/status. Returns nil if the process has exited or a field is missing.
     package init?(status: String) {
         // Splitting into lines is safe, because the kernel escapes newlines in the program's name on the first line.
         func value(_ name: String) -> Substring? {

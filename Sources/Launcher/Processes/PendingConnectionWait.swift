@@ -2,7 +2,7 @@
 ///
 /// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
 struct PendingConnectionWait {
-    /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and its callees respond within 2 s more.
+    /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the called workloads respond within 2 s more.
     private static let timeout: UInt64 = 4_000_000_000
     private static let pause: UInt64 = 2_000_000
 
@@ -12,7 +12,8 @@ struct PendingConnectionWait {
 
     /// Returns whether the launcher may exit now. Prints an error if connections are still undelivered at the timeout.
     mutating func canExit(_ sidecar: SidecarSupervision, at now: UInt64) -> Bool {
-        // Once waiting, also wait until the sidecar is ready, because it would otherwise drop accepted connections at shutdown.
+        // After waiting has begun, also wait for the sidecar to become ready. A sidecar that isn't ready drops its accepted
+        // connections at shutdown.
         guard sidecar.hasWaitingCalls || deadline != nil && !sidecar.isReady else { return true }
         let deadline: UInt64 = self.deadline ?? now &+ PendingConnectionWait.timeout
         self.deadline = deadline

@@ -6,8 +6,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Prints each refusal if standard error is a terminal. Otherwise nothing is printed, because refusals are also recorded and
-/// `mesh why` shows them.
+/// Prints refusals if standard error is a terminal. Otherwise nothing is printed, because `mesh why` also shows them.
 struct RefusalNotices {
     private let isTerminal = isatty(2) == 1
     private var told: Set<String> = []
@@ -23,7 +22,8 @@ struct RefusalNotices {
         history = isKept ? (plan.paths.refusedCallsFile, plan.configuration.workload) : nil
     }
 
-    /// Records a refusal, and prints it once: immediately, or at exit if the program has taken over the terminal.
+    /// Records a refusal. On a terminal, also prints each distinct refusal once, up to a limit: immediately, or at exit if the
+    /// program has taken over the terminal.
     mutating func report(_ what: String) {
         record(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {

@@ -37,7 +37,7 @@ struct RetainedSockets {
 
     // MARK: Sockets
 
-    /// Retains a duplicate of `descriptor` under `name`. The caller still owns the original.
+    /// Retains a duplicate of `descriptor` under `name`, unless `socketsMaximum` is reached. `descriptor` itself stays open.
     mutating func retain(_ name: String, _ descriptor: Int32) {
         let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
         release(name)
@@ -65,8 +65,7 @@ struct RetainedSockets {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }
 
-    /// Closes everything. This is needed for a sidecar that doesn't support retained sockets, which couldn't otherwise bind their
-    /// addresses.
+    /// Closes all sockets and packet queues. A sidecar that can't adopt retained sockets needs this in order to bind their addresses.
     mutating func closeAll() {
         for socket in sockets { close(socket.descriptor) }
         sockets = []

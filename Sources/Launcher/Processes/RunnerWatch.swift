@@ -58,7 +58,7 @@ struct RunnerWatch {
             next = now &+ RunnerWatch.pauseMaximum
             return
         }
-        // Errors are ignored: runner.log records why the runner couldn't start, and a later attempt may succeed.
+        // Errors are ignored, because a later attempt may succeed.
         try? Spawn.startDaemon(
             [program, "--detach"], standing: NodeStart.wanted,
             variables: MeshProcessEnvironment.directoryVariables(paths))

@@ -16,7 +16,8 @@ struct SidecarChildSpawnPlan {
     let log: Int32
     let launcher: pid_t
 
-    /// Starts the process as a child of the launcher, in the sidecar's user namespace, under which it creates its own namespaces.
+    /// Starts the process as a child of the launcher, in the sidecar's user namespace. The process creates its own namespaces
+    /// inside that one.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(command[0]) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {

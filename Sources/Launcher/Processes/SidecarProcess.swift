@@ -41,12 +41,12 @@ struct SidecarSpawnPlan {
         _exit(ExitCode.notExecutable)
     }
 
-    /// Forks a sidecar into `userNamespace`, or without a user namespace if the descriptor is -1.
+    /// Forks a sidecar into `userNamespace`. If the descriptor is -1, the sidecar stays in the launcher's user namespace.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
             guard userNamespace >= 0 else {
-                // Drop capabilities, because without a user namespace they would apply to the host. Keep only the one that root
-                // may need to reach the executable, which the sidecar drops itself.
+                // Drop capabilities, because without a user namespace they would apply to the host. Keep only the capability that
+                // root may need to reach the executable. The sidecar drops that one itself.
                 guard mesh_keep_capabilities(1 << UInt64(MESH_CAN_READ_ALL)) == 0,
                     mesh_set_no_new_privileges() == 0
                 else {

@@ -134,7 +134,8 @@ struct SidecarSupervision {
     mutating func startHandover(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
-        // The old gateway keeps its HTTP process, which exits when their channel closes.
+        // Forget the children instead of killing them, because the old gateway still needs its HTTP process. That process exits
+        // when its channel closes.
         children = SidecarChildren()
         control = -1
         var bytes = plan.instance.bytes
@@ -175,8 +176,8 @@ struct SidecarSupervision {
     /// When to call `handleTimers`, in nanoseconds.
     var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
 
-    /// When to restart the sidecar. Nil until the previous state store process has exited, because it locks its directory and a
-    /// new sidecar would choose a different one.
+    /// When to restart the sidecar. Nil while the previous state store process is running, because that process locks its
+    /// directory and a new sidecar would choose a different one.
     private var nextStart: UInt64? { children.isRunning(.state) ? nil : restartAt }
 
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
@@ -206,7 +207,8 @@ struct SidecarSupervision {
         control = own
         Descriptors.makeNonBlocking(control)
         sendStart()
-        // If sockets are retained, first wait for the sidecar's protocol level: one that can't adopt them would fail to bind its own.
+        // If sockets are retained, first wait for the sidecar's protocol level. A sidecar that can't adopt the sockets would fail
+        // to bind its own while they are open.
         if retained.isEmpty {
             replayState()
         } else {
@@ -239,7 +241,7 @@ struct SidecarSupervision {
 
     /// Starts a child process that the sidecar has requested.
     ///
-    /// - Parameter descriptors: the child's end of its channel, its log, and any others that it needs. The caller closes them.
+    /// - Parameter descriptors: the child's end of its channel, its log, and any others that it needs. This method doesn't close them.
     mutating func start(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
         guard descriptors.count >= 2 else { return }
         var childDescriptors: [Int32] = [descriptors[0]] + descriptors[2...]
@@ -282,7 +284,8 @@ struct SidecarSupervision {
         mesh_keep_tap(tap)
     }
 
-    /// Asks the sidecar to notify callers that the program is stopping. Returns false if it can't.
+    /// Asks the sidecar to notify the workload's clients that the program is stopping. Returns false if the sidecar isn't ready
+    /// or doesn't support this.
     func announceShutdown() -> Bool {
         guard isReady, control >= 0, protocolLevel >= LaunchProtocolLevel.leaving else { return false }
         send(.leave)

@@ -36,8 +36,8 @@ extension Supervisor {
         }
     }
 
-    /// Notifies callers before stopping the program, when the runner replaces this instance. With `--beside`, the
-    /// sidecar also waits for its connections to end.
+    /// Has the sidecar notify the workload's clients before the program is stopped. With `--beside`, the sidecar also waits for
+    /// its connections to end.
     private func beginGracefulStop() {
         guard leaveDeadline == nil else { return }
         let timeout: MonotonicTime.Duration =
@@ -62,7 +62,7 @@ extension Supervisor {
         if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
     }
 
-    /// Forwards a signal to all programs. Terminal signals don't reach their separate sessions.
+    /// Forwards a signal to all programs. They run in separate sessions, so the terminal's signals don't reach them directly.
     private func forwardToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
         // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.

@@ -18,7 +18,7 @@ import SystemIO
 import Workloads
 
 final class Supervisor {
-    /// The timeout for the first sidecar to become ready, in nanoseconds.
+    /// The timeout for startup, in nanoseconds. `SlowStartDiagnosis` may extend it.
     static let startTimeout: UInt64 = 30_000_000_000
 
     let plan: LaunchPlan
@@ -42,7 +42,8 @@ final class Supervisor {
     var group: ProgramGroup?
 
     private var ports: GatewayPorts
-    /// When to send the stop signal even if the sidecar hasn't finished notifying callers (`left`), in nanoseconds.
+    /// The deadline of a graceful stop, in nanoseconds. The program then gets its stop signal even if the sidecar is still
+    /// notifying the workload's clients.
     var leaveDeadline: UInt64?
 
     private var hasNetwork = false
@@ -59,7 +60,7 @@ final class Supervisor {
     /// When startup times out, in nanoseconds; nil while waiting indefinitely for volumes.
     private var startDeadline: UInt64?
     private var lateStart = SlowStartDiagnosis()
-    /// When `cleanUpAfterStart` is due, in nanoseconds; nil once it has run.
+    /// When `cleanUpAfterStart` is due, in nanoseconds; nil before the program starts and after the cleanup has run.
     private var cleanupAt: UInt64?
     /// Watches the runner. Set only for a managed workload, once it is running.
     private var runner: RunnerWatch?
@@ -291,7 +292,8 @@ final class Supervisor {
             if plan.configuration.isGateway || plan.configuration.workload == .sites {
                 ports.open(line, for: sidecar)
             }
-        // Old gateways get no config updates, so they must not serve clients that the new config rejects.
+        // If a `publish` entry changed, stop the old gateways. They get no config updates, and might serve clients that the new
+        // config rejects.
         case .keepPorts(let lines): if ports.closeAllExcept(lines) { sidecar.stopPredecessors() }
         case .handsOver: if isRunning { sidecar.startHandover(at: MonotonicTime.current().nanoseconds) }
         case .clientRefused: ports.reportUnservedClient()
@@ -301,7 +303,7 @@ final class Supervisor {
 
     /// Flushes the logs and records the outcome. Call after all of the workload's processes have exited.
     ///
-    /// - Returns: a description of the resource limit that killed the workload, if any.
+    /// - Returns: a message if the memory limit has caused a process to be killed.
     func finishLog(_ outcome: Outcome) -> String? {
         group?.finish()
         let exceeded = plan.limited?.newKillReason()
@@ -309,7 +311,7 @@ final class Supervisor {
         return exceeded
     }
 
-    /// Closes the launcher's copies of the published ports, and the socket for `mesh exec`.
+    /// Closes the socket for `mesh exec` and, except for a gateway, the launcher's copies of the published ports.
     func closeListeners() {
         recovery.stop()
         close(directory.orders.listener)
@@ -319,14 +321,14 @@ final class Supervisor {
     }
 
     private func startNode() {
-        // Check the instance directory: a node exits when its own directory is deleted, so this one may have been deleted too.
+        // Check the instance directory too. A node exits when its directory is deleted, and the same cleanup may have deleted ours.
         if isRunning { recovery.schedule() }
         nodeRequests += 1
         do throws(LaunchFailure) {
             try NodeStart.startForSidecar(
                 plan.paths, givesUp: !isRunning && nodeRequests > Limits.nodeStartsMaximum)
         } catch {
-            // Once the program is running, the sidecar retries, and its log and `mesh check` report the problem.
+            // Once the program is running, the error is ignored, because the sidecar asks again.
             if !isRunning { fail(error.description, fix: "") }
         }
     }

@@ -59,8 +59,8 @@ struct WorkloadProcess {
         return ExecutableImage.open(found)
     }
 
-    /// Sleeps indefinitely as the placeholder process of a multi-program workload. The placeholder keeps the namespaces alive,
-    /// blocks all signals, and can't be inspected by the workload.
+    /// Sleeps indefinitely as the first process of a multi-program workload. This process keeps the namespaces alive, blocks all
+    /// signals, and can't be inspected by the workload.
     private static func runAsPlaceholder() -> Never {
         mesh_set_dumpable(0)
         let null = open("/dev/null", O_RDWR)
@@ -100,8 +100,8 @@ struct WorkloadProcess {
             fix: "start the workload from another directory")
     }
 
-    /// Returns `environment` with WATCHDOG_PID set to this process's PID, because the watchdog applies only to the process that
-    /// it names.
+    /// Returns `environment` with any WATCHDOG_PID changed to this process's PID, because systemd's watchdog applies only to the
+    /// process that the variable names.
     private static func withOwnWatchdogPID(_ environment: [SystemText]) -> [SystemText] {
         environment.map {
             $0.bytes.starts(with: "WATCHDOG_PID=".utf8) ? SystemText("WATCHDOG_PID=\(getpid())") : $0

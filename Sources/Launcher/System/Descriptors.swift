@@ -14,7 +14,7 @@ enum Descriptors {
         _ = mesh_close_range(first, .max)
     }
 
-    /// Opens /dev/null on any standard stream that the caller left closed, so that no other file gets its number.
+    /// Opens /dev/null on any standard stream that the parent process left closed, so that no other file gets its number.
     static func ensureStandardStreams() {
         for stream: Int32 in 0...2 where fcntl(stream, F_GETFD) < 0 {
             // open returns the lowest free descriptor, which is this stream's.

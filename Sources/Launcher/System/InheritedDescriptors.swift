@@ -1,7 +1,8 @@
-// The descriptors above the standard streams that the caller left open, as with `cat <(…)`, `3<file` or make's jobserver.
+// The descriptors above the standard streams that the parent process left open, as with `cat <(…)`, `3<file` or make's jobserver.
 //
-// The program inherits pipes, files and terminals. All others are closed, because they could bypass the sidecar: sockets, network
-// devices, process descriptors, and directories (through which masked files could be opened).
+// The program inherits pipes, regular files, terminals and harmless devices such as /dev/null. All others are closed, because
+// they could bypass the sidecar: sockets, network devices, process descriptors, and directories (through which masked files could
+// be opened).
 
 import CLinuxShims
 import Glibc

@@ -17,7 +17,7 @@ struct Packet {
         case packet(Packet)
         /// No packet is available yet on a non-blocking socket.
         case nothing
-        /// The other end is closed.
+        /// The other end is closed, or receiving failed.
         case end
     }
 
@@ -29,7 +29,7 @@ struct Packet {
         return ends
     }
 
-    /// Sends a packet. Returns false if the peer has closed its end or the queue is full.
+    /// Sends a packet. Returns false on failure, as when the peer has closed its end or the queue is full.
     @discardableResult
     static func send(_ bytes: [UInt8], descriptors: [Int32] = [], to socket: Int32) -> Bool {
         mesh_send(socket, bytes, bytes.count, descriptors, descriptors.count) == bytes.count

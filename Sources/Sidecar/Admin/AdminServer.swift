@@ -33,7 +33,7 @@ final class AdminServer {
 
     func close() { socket?.close() }
 
-    /// Closes and forgets the socket, whose path now belongs to the next sidecar.
+    /// Closes and forgets the socket, because its path now belongs to the next sidecar.
     func releaseSocket() {
         socket?.close()
         socket = nil
@@ -149,7 +149,7 @@ final class AdminServer {
                 try BesideMode.checkReload(from: old, to: new)
             } catch { return .text(409, "\(error)") }
         }
-        // Pub/sub channels require a state store. A sidecar that already has one keeps it even if no config key needs it any more.
+        // Pub/sub channels require a state store. Once the sidecar has a store, it keeps the store even if the new config needs none.
         let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")

@@ -24,7 +24,8 @@ final class CutTracker {
     func observe(_ record: FlowRecord) {
         guard record.event == .close, record.reason?.isLossOfAuthorization == true else { return }
         let now = MonotonicTime.current()
-        // Remember cuts made by a peer: it may have received a newer policy first, so its cut may belong to the next policy change.
+        // Remember a connection that the peer cut. The peer may have received a newer policy first, so the cut may belong to the
+        // next policy change.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))

@@ -8,7 +8,7 @@ import Workloads
 /// The sidecar's counters that aren't attributed to individual connections.
 struct SidecarCounters {
     var handshakes: UInt64 = 0
-    /// The number of handshakes that failed although the caller knew this sidecar's key.
+    /// The number of failed handshakes, counting only those in which the connecting peer knew this sidecar's key.
     var failedHandshakes: UInt64 = 0
     var renewals: UInt64 = 0
     var renewalFailures: UInt64 = 0
@@ -87,7 +87,7 @@ struct FlowMetrics {
         }
     }
 
-    /// Returns the sorted totals, including the bytes that the `open` flows have transferred so far.
+    /// Returns the sorted totals, including the bytes that the flows in `open` have transferred so far.
     func totals(with open: [FlowRecord]) -> [(key: Key, totals: Totals)] {
         var all = totals
         for record in open {

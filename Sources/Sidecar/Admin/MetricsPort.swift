@@ -58,8 +58,8 @@ final class MetricsPort {
         }
     }
 
-    /// Responds once the sidecar has drained or `deadline` has passed. A Pod's stop hook waits on this, so that its application
-    /// finishes serving open connections.
+    /// Responds once the sidecar has drained or `deadline` has passed. A Pod's stop hook waits for this response, so that the
+    /// application can finish serving open connections.
     private func awaitDrain(
         until deadline: MonotonicTime, on channel: any Channel, _ answer: @escaping (AdminResponse) -> Void
     ) {

@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Handles `POST /ping`, which reports the sidecar's view of another workload and the round-trip time to it, and `POST
-/// /ping/large`, which tests whether full-size packets arrive.
+/// Handles the ping routes. `POST /ping` reports the sidecar's view of another workload and the round-trip time to it. `POST
+/// /ping/large` tests whether full-size packets arrive.
 final class PingHandler {
     private static let pingTimeout = TimeAmount.seconds(4)
     private static let pongTimeout = TimeAmount.seconds(2)
@@ -51,7 +51,8 @@ final class PingHandler {
         return nil
     }
 
-    /// Waits until there is a session with `name` and the callee has sent its per-port access decisions, then measures the round trip.
+    /// Waits until there is a session with `name` and the callee has sent its per-port access decisions, or until `deadline`.
+    /// Then measures the round trip and responds.
     private func awaitSession(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {

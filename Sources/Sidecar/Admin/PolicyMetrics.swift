@@ -94,6 +94,7 @@ extension CloseReason {
 extension Limits {
     /// The maximum number of flow IDs that are reported for the last policy change.
     static let policyChangeFlowsMaximum = 256
-    /// The size of the largest policy that a sidecar saves for its replacement. Larger ones are fetched from the node again.
+    /// The size of the largest policy that a sidecar saves for the sidecar that replaces it. Larger policies are fetched from the
+    /// node again.
     static let instancePolicyBytesMaximum = 1 << 20
 }

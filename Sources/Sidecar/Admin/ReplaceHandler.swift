@@ -16,7 +16,7 @@ import Transport
 import Workloads
 
 final class ReplaceHandler {
-    /// The grace period for in-flight requests and a leadership transfer. New connections queue meanwhile.
+    /// The grace period for in-flight requests and for transferring the state store's leadership. New connections queue meanwhile.
     private static let lastRequestsDuration = TimeAmount.milliseconds(300)
     private static let gatewayDrainDuration = TimeAmount.hours(24)
 

@@ -53,8 +53,8 @@ final class DiscoveryRelay {
     private static let searchesMaximum = 64
     private static let searchLife = MonotonicTime.Duration.seconds(10)
     private static let echoDuration = MonotonicTime.Duration.milliseconds(500)
-    /// The window in which an identical datagram is dropped as a duplicate. A program that sends on each of its devices does so
-    /// within it.
+    /// The window in which a repeated datagram is dropped as a duplicate. A program may send the same datagram on each of its
+    /// network devices, and the copies arrive within this window.
     private static let twinDuration = MonotonicTime.Duration.milliseconds(10)
 
     init(_ driver: Driver, own: IPAddress) throws(SystemError) {
@@ -218,7 +218,7 @@ final class DiscoveryRelay {
             }, received: { [unowned self] in relayFromLAN($0, from: $1, as: membership) })
     }
 
-    /// Returns a network for each device that has a private address and multicast.
+    /// Returns a network for each device that has a private IPv4 address and supports multicast.
     private static func networks() -> [Network] {
         var found: [Network] = []
         for device in (try? System.enumerateDevices()) ?? [] where device.multicastSupported {

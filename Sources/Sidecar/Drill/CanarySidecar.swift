@@ -68,7 +68,7 @@ final class CanarySidecar: PeerLinkDelegate {
         for end in ends.values { end.write() }
     }
 
-    /// Opens a canary flow to the first callee, as if the workload had dialled it.
+    /// Opens a synthetic flow to the first callee, as if a workload had connected to it.
     func dial(_ port: ServicePort) {
         guard let callee = core.status.calls.first else { return }
         lastFlow += 1

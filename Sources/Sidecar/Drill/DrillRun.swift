@@ -55,7 +55,7 @@ final class DrillRun {
             side.onEvent = { [unowned self, unowned side] in handleCanaryEvent($0, $1, at: side.side) }
         }
         callee.feed(.listening(listener?.endpoints ?? []))
-        // Dial once so that the caller looks up its callee, then supply the callee's announcement.
+        // Connect once, so that the calling canary looks up its callee. Then supply the callee's announcement.
         caller.dial(CanaryPair.port)
         deliverAnnouncements()
         tick()

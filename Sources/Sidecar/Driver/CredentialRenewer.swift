@@ -14,7 +14,7 @@ final class CredentialRenewer {
     private(set) var credentials: CredentialSource?
     private var isRequestInFlight = false
     private lazy var issuer = IssuerClient(path: driver.paths.issuerSocket, eventLoop: driver.loop)
-    /// The first certificate, held until the namespaces exist. Adopting it admits peers, and without the
+    /// The first certificate, held until the network namespaces exist. Installing it would admit peers, but without the
     /// namespaces the sidecar can neither detect open ports nor deliver a flow.
     private var pendingCredential: Credential?
 
@@ -28,7 +28,7 @@ final class CredentialRenewer {
         return Now.current().wall < credential.validUntil
     }
 
-    /// Requests a certificate for new keys, which limits the lifetime of stolen keys. Only one request is in flight at a time,
+    /// Requests a certificate for newly generated keys, so that stolen keys soon expire. Only one request is in flight at a time,
     /// because a recovering issuer would respond to every queued request.
     ///
     /// - Parameter joins: whether to run alongside other instances with the same name, even if their configuration differs.
@@ -78,7 +78,8 @@ final class CredentialRenewer {
         return request
     }
 
-    /// Validates and installs a credential. If it is invalid, the current credential stays in use.
+    /// Validates and installs a credential, or holds it until the network is ready. If it is invalid, the current credential
+    /// stays in use.
     private func adopt(_ credential: Credential) {
         if let problem = validationError(of: credential) {
             return handleFailure(
@@ -114,8 +115,8 @@ final class CredentialRenewer {
         driver.submit(.renewalFailed(why))
     }
 
-    /// Returns why peers with the same clock or a newer trust bundle would reject the certificate, so that
-    /// the error is reported here instead of by every peer.
+    /// Returns why peers would reject the certificate, or nil if it is acceptable. Checking here reports the error once, instead
+    /// of at every peer.
     private func validationError(of credential: Credential) -> String? {
         guard let issuer = credential.chain.first else { return "the issuer's certificate is missing" }
         if let current = credentials?.current.bundle {

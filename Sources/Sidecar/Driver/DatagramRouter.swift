@@ -173,9 +173,9 @@ final class DatagramRouter: DatagramOwner {
         link.attach(stream, permit: permit, end: association)
     }
 
-    /// Delivers the association's datagrams as frames through the TAP device if necessary, and returns whether it does. With
-    /// `slirp`, a socket in the workload's namespace can't use the address at which the program dials the caller, or a port that
-    /// the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
+    /// Delivers the association's datagrams through the TAP device if a socket can't, and returns whether the TAP is used. With
+    /// `slirp`, a socket in the workload's namespace can't send from an address that the program also connects to, or from a port
+    /// that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
     private func deliverThroughTAP(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,

@@ -32,14 +32,15 @@ private struct DrainState {
     var losses: [CloseReason] = []
     /// The bytes still queued in the exited program's sockets, and when they were counted.
     var closingBytes: (count: Int, at: MonotonicTime)?
-    /// The deadline for a leadership transfer, or nil until the replica starts leaving.
+    /// The deadline for transferring the state store's leadership, or nil until the replica starts leaving.
     var leadsUntil: MonotonicTime?
     var handover = Handover.notStarted
     var reportedAt = MonotonicTime(nanoseconds: 0)
 }
 
 final class Drainer {
-    /// How long a drain must last before resources are handed over. A shorter drain finishes before the next instance could start.
+    /// How long a drain must last before the sidecar releases its state store and name to the next instance. A shorter drain
+    /// finishes before that instance could start.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
     /// The minimum interval between counts of the program's closed sockets. Each count scans the kernel's whole connection table,
@@ -50,7 +51,7 @@ final class Drainer {
     /// The state of the drain, or nil until the program has exited.
     private var drain: DrainState?
 
-    /// Whether callers have been told to use other instances.
+    /// Whether the sidecar has started telling the workload's clients to use other instances.
     private(set) var isLeaving: Bool = false
     /// Whether all callers have acknowledged that this instance is leaving.
     private var isWithdrawn: Bool = false
@@ -72,8 +73,8 @@ final class Drainer {
         }
     }
 
-    /// Redirects new callers to other instances before a stop. With `--beside`, this also waits for open connections, because no
-    /// program exit follows.
+    /// Redirects new clients to other instances, then tells the launcher that the program may be stopped. With `--beside`, first
+    /// waits for open connections to end, because the sidecar doesn't see the program exit.
     func prepareToStop() {
         if driver.isBeside {
             driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
@@ -167,7 +168,8 @@ final class Drainer {
     private func flowBacklog() -> DrainBacklog {
         var backlog = DrainBacklog()
         for (id, flow) in driver.router.flows {
-            // Don't count UDP associations, or outside clients of another workload, which don't end with this program.
+            // Don't count UDP associations, or a published port's clients that another workload serves. Neither ends when this
+            // program exits.
             guard let connection = flow as? any ConnectionFlow,
                 !driver.ports.isClient(driver.core.balancedConnection(of: id) ?? id)
             else {
@@ -211,7 +213,7 @@ final class Drainer {
 
     // MARK: Handing over to the next instance
 
-    /// Releases the state store's directory and the workload's name, which the next instance may need even if its config differs.
+    /// Releases the state store's directory and the workload's name. The next instance needs both, and may have a different config.
     private func releaseForSuccessor(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
             driver.launcher.protocolLevel >= LaunchProtocolLevel.draining,
@@ -241,8 +243,8 @@ final class Drainer {
         drain?.losses.append(reason)
     }
 
-    /// Records a session that closed with unacknowledged data. A clean shutdown is no loss, because the peer has everything that
-    /// its program could still read.
+    /// Records a loss if the session on `link` closed with unacknowledged data and no loss has been recorded yet. A peer's clean
+    /// shutdown isn't a loss, because its program can't read any more.
     func recordLoss(of link: LinkID, _ reason: CloseReason) {
         guard drain?.unconfirmedLinks.remove(link) != nil, reason != .shutdown, drain?.losses.isEmpty == true
         else { return }
@@ -278,7 +280,8 @@ final class Drainer {
 
     private func report(undelivered text: String) {
         driver.logger.warning("\(text)")
-        // Launchers of earlier releases don't know `undelivered`, so send a refusal, which they print only on a terminal.
+        // Launchers of earlier releases don't know the `undelivered` message, so send them `refused`. They print that only on a
+        // terminal.
         driver.launcher.send(
             driver.launcher.protocolLevel >= LaunchProtocolLevel.draining
                 ? .undelivered(text) : .refused(text))
