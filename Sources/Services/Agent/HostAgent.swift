@@ -161,7 +161,8 @@ final class HostAgent {
     private func reconcile() throws {
         let paths: MeshPaths = paths
         let ownName = ImageHost.ownName(paths)
-        // Look the domain up only once, because if it appeared between two lookups, the snapshots of its groups would seem unused.
+        // Look the domain up only once. If the domain appeared between two lookups, the snapshots of its volume groups would seem
+        // unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
         let groups: [VolumeGroup] = try VolumeGroup.local(paths) + (domain?.groups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
@@ -186,7 +187,8 @@ final class HostAgent {
             try FrozenFileOrderRepair.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: ownName, paths) }
-        // The host's refusals change when an order becomes readable, which must also trigger a fetch.
+        // Add this host's refusals to the hash. They change when a sealed order becomes decryptable, and that must also trigger a
+        // fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
         start("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             ProjectStore(paths).removeUnreferenced()

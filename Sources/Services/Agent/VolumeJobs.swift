@@ -41,7 +41,7 @@ package struct VolumeJobs {
         return jobs + cleanupJobs(keeping: groups.filter { !$0.home.isEmpty })
     }
 
-    /// Finishes interrupted transfers, and removes the snapshots that no group needs.
+    /// Returns the jobs that finish or remove interrupted transfers, and that remove the snapshots that no group needs.
     private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         var jobs: [AgentJob] = copies.filter { StoredVolumeCopy.isUnfinished($0, paths) }.map { record in

@@ -23,7 +23,7 @@ package struct BackupRules {
             self.tags = tags
         }
 
-        /// The backup's volumes, as `NAMESPACE/NAME`. Only tags with a slash name volumes, also for earlier releases.
+        /// The backup's volumes, as `NAMESPACE/NAME`. In every release, a tag names a volume exactly if it contains a slash.
         package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
     }
 
@@ -34,7 +34,8 @@ package struct BackupRules {
         case id(String)
         /// The backup with the newest data among those made up to this time, in seconds since 1970.
         case time(Int)
-        /// The backup from the same round as another group's backup of that time, or else the last one before it.
+        /// The backup closest to this time, in seconds since 1970: the newest one up to that time, or the first one within
+        /// `roundSeconds` after it. This matches a backup that another volume group made at that time.
         case round(Int)
     }
 
@@ -49,8 +50,8 @@ package struct BackupRules {
         }
     }
 
-    /// The time within which backups belong to the same round. A project's groups start their backups together, but may have to
-    /// wait for each other.
+    /// The maximum time between backups that count as simultaneous. A project's volume groups start their backups together, but
+    /// may have to wait for each other.
     private static let roundSeconds: Int = 600
 
     package let backups: [Backup]
@@ -97,8 +98,8 @@ package struct BackupRules {
         }
     }
 
-    /// Returns the backups that restore these volumes, each paired with one of its volumes. No volume is in two of them, and
-    /// later backups take precedence.
+    /// Returns the backups that restore these volumes, each paired with one of its volumes. Where two backups share a volume,
+    /// only the later one is returned.
     package func backups(of volumes: [String], _ choice: Choice) -> [(volume: String, backup: Backup)] {
         let found: [(volume: String, backup: Backup)] = volumes.sorted().compactMap { volume in
             backup(of: volume, choice).map { (volume, $0) }
@@ -126,8 +127,8 @@ package struct BackupRules {
                 guard let lineage = lineages[volume] else { return nil }
                 let ranks: [Rank] = rankedBackups(volume).map(\.rank)
                 let (own, top): (Rank?, Rank) = (ranks.last { $0.id == lineage.id }, ranks.last ?? Rank())
-                // A lineage ID that was abandoned and has returned, for example by restoring its copy, has an epoch above both
-                // its own last one and the newest ID's.
+                // Detect an abandoned lineage ID that is in use again, for example after its copy was restored. Its epoch then
+                // exceeds both its last backed-up epoch and the epoch of the newest ID.
                 let isBack: Bool =
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1

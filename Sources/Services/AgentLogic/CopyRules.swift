@@ -1,5 +1,5 @@
-// Decides which volume data may be overwritten or deleted: only an ancestor of data that is on another disk. Anything else is set
-// aside.
+// Decides which volume data may be overwritten or deleted. That is allowed only if another disk holds a descendant of the data.
+// All other data is set aside.
 
 import Orders
 import Placement
@@ -22,8 +22,8 @@ package enum CopyRules {
         var verdict = Verdict.replace
         for (volume, own) in held.lineages where offer.volumes.contains(volume) {
             guard let offered = offer.lineages[volume] else { return .refuse }
-            // Also replace a copy that descends from the offer. Each offer has a new lineage point, so that happens only if
-            // PostgreSQL's log has overtaken the snapshot.
+            // Also replace a copy that descends from the offer. Each offer has a new lineage point, so a copy can be ahead only
+            // if PostgreSQL's log shipping has overtaken the snapshot.
             if !offered.descends(from: own), !own.descends(from: offered) { verdict = .setAside }
         }
         return verdict
@@ -60,7 +60,8 @@ package enum CopyRules {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
 
-    /// Returns whether a copy from the time when its service had different volumes is made redundant by this host's other copies.
+    /// Returns whether `older`, a copy of a previous set of volumes, is redundant. That is the case if each of its volumes is in
+    /// `offer`, in a newer copy, or in no group.
     package static func isSuperseded(
         _ older: VolumeRecord, by offer: VolumeRecord, among copies: [VolumeRecord], _ groups: [VolumeGroup]
     ) -> Bool {
@@ -86,12 +87,13 @@ package enum CopyRules {
         }
     }
 
-    /// Returns whether a superseded copy may be deleted. Volumes that have left their group must also have a descendant somewhere.
+    /// Returns whether a superseded copy may be deleted. Volumes that have left their group must also have a descendant, in
+    /// another copy or on the home host.
     ///
     /// - Parameters:
     ///   - offered: the lineages of the group's current volumes.
     ///   - copies: all copies on this host.
-    ///   - atHome: requests the lineages of all its volumes from the home host.
+    ///   - atHome: fetches the lineages of all volumes on the home host.
     package static func mayDelete(
         _ copy: VolumeRecord, after offered: [String: Lineage], among copies: [VolumeRecord],
         atHome: () throws -> [String: Lineage]

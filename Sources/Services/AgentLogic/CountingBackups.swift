@@ -23,9 +23,8 @@ extension VolumeRecord {
 }
 
 extension VolumeRecord.BackupStatus {
-    /// Returns these backups if they were made at the configured destination with the configured key, and otherwise an empty
-    /// record. A host that may not run the service can't compare the location, which is encrypted, and so trusts the home host's
-    /// record.
+    /// Returns this status if its backups were made at the configured destination with the configured key, and otherwise an empty
+    /// status. A host that may not run the service can't decrypt the location, and so trusts the home host's status.
     package func matching(for settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()

@@ -2,7 +2,7 @@ import Identity
 
 /// The data that `mesh compose down` or `rm` discards on one host. Volumes are named as `NAMESPACE/NAME`.
 package struct DataDiscardRequest: Hashable, Sendable {
-    /// The services that the data belongs to. The caller needs an operator's key for them.
+    /// The services that the data belongs to. The requesting host needs an operator key for them.
     package var owners: [WorkloadName]
     /// Volumes that are deleted with their copies.
     package var removedVolumes: [String] = []

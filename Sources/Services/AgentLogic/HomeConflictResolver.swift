@@ -14,8 +14,8 @@ import Workloads
 
 package struct HomeConflictResolver {
     private let view: VolumeView
-    /// For each group that shares a volume or a group key with a group on another host, all groups that it is tied to. Keyed by
-    /// the group's workloads.
+    /// The groups whose home hosts conflict, keyed by each group's workloads. A value lists all groups that are connected to that
+    /// group through shared volumes or group keys.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
     package init(among groups: [VolumeGroup], _ view: VolumeView) {
@@ -50,7 +50,8 @@ package struct HomeConflictResolver {
         return winner
     }
 
-    /// Returns the home host for a group with a stale lease, if the leases of the services tied to it would lead to different hosts.
+    /// Returns a single home host for connected groups that their orders and stale leases would otherwise put on different hosts.
+    /// Returns nil if there is no such conflict, or no winner.
     func commonHome(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
@@ -81,7 +82,7 @@ package struct HomeConflictResolver {
 
     /// Returns whether both the home host and another host have used one of the group's volumes in the orders' epoch.
     private func hasRival(_ group: VolumeGroup) -> Bool {
-        // Skip epoch 0, which all initial home hosts have without a restore or move having chosen them.
+        // Skip epoch 0. Every volume starts in that epoch, so no restore or move has chosen its home host.
         guard group.epoch > 0 else { return false }
         let (hosts, volumes): ([HostStatus], [String]) = (hosts(for: group), group.dataVolumes)
         let contested: [String] = volumes.filter { volume in
@@ -151,7 +152,8 @@ package struct HomeConflictResolver {
         if let used = able.first(where: { host in volumes.allSatisfy { host.usedEpoch(of: $0) != nil } }) {
             return used.host
         }
-        // Parts that left a lost home host separately don't compete, although one may have adopted an older copy of the other.
+        // Groups that left a lost home host separately don't compete, although one may have adopted an older copy of the other's
+        // volumes.
         return latest.allSatisfy(isComplete) ? able.first?.host : nil
     }
 }

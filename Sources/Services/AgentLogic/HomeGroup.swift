@@ -14,7 +14,8 @@ package struct HomeGroup {
     private var hasRedirectedMounts: Bool = false
     /// The home hosts on which the members currently have these volumes.
     var currentHomes: Set<String> = []
-    /// Other services that use these volumes, with their home hosts. Their orders aren't being changed, so those hosts stay the same.
+    /// Other services that use these volumes, with their home hosts. These services keep their home hosts, because their orders
+    /// aren't being changed.
     var others: [WorkloadName: String] = [:]
 
     package init(_ specs: [WorkloadSpec]) {

@@ -1,9 +1,9 @@
-// Chooses the home host of a workload that must never run twice. Its order names that one host, so that no other takes over
-// automatically.
+// Chooses the home host of a workload that must never run twice. The workload's order names that one host, so that no other host
+// takes over automatically.
 //
 // Workloads that share volumes get the same home host. They run where their newest data is, whether or not that host responds.
-// Without that data they start only through `mesh hosts drain HOST --off`, run by a user who has seen how old the other copy is
-// (`ManualFailoverPlan`).
+// They start without that data only if a user, who has seen the age of the other copy, runs `mesh hosts drain HOST --off` (see
+// `ManualFailoverPlan`).
 
 import Identity
 import Orders
@@ -39,8 +39,8 @@ package struct HomeHostSelector {
     {
         if former == nil { try requireNoOtherInstance(of: spec) }
         if homes.decided[spec.workload] == nil {
-            // Record the previous home, because in a dry run an order that this host is about to share with the domain isn't
-            // among the current ones.
+            // Record the previous home host. In a dry run, the domain's current orders don't yet include a local order that is
+            // about to be shared.
             if let former { homes.recordHome(former.volumes, on: former.placement.home) }
             let group: HomeGroup = homes.group(of: spec)
             let home: String = try home(of: group, former: former, homes)
@@ -82,7 +82,7 @@ package struct HomeHostSelector {
     }
 
     /// Throws if a new workload might already run elsewhere. After `mesh rm`, no order shows whether a partitioned host has
-    /// started it from a copy.
+    /// started the workload from a copy.
     private func requireNoOtherInstance(of spec: WorkloadSpec) throws(Refusal) {
         let all: [ViewedHost] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
@@ -135,8 +135,8 @@ package struct HomeHostSelector {
             }
             if host == fixed || firstFit([host], for: group) != nil { return host }
             if let split { throw .split(split) }
-            // Don't choose another host, because a new bind mount's directory ties its volume to this one before the host reports
-            // any data.
+            // Don't choose another host. The directory of a new bind mount ties the volume to `host`, even before that host
+            // reports any data.
             if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
             return try chooseHost(for: group, after: host)
         }
@@ -158,7 +158,8 @@ package struct HomeHostSelector {
         return try chooseHost(for: group, after: before, chosen: homes.chosen)
     }
 
-    /// Returns a host for new volumes on which the rest of their project has its data, or could have it.
+    /// Returns a home host for new volumes: the host that has the rest of their project's data, or else the least loaded host
+    /// that suits the whole project.
     private func projectHome(of group: HomeGroup, _ homes: VolumeHomes) -> String? {
         guard let project = homes.project(of: group.members[0]),
             view.hosts.quorumHosts(on: group.members).isMajorityAlive
@@ -221,7 +222,7 @@ package struct HomeHostSelector {
 }
 
 extension WorkloadSpec {
-    /// Whether the workload needs a fixed home host, because it has volumes or is marked exclusive.
+    /// Whether the workload needs a fixed home host. That is the case if it has volumes or is exclusive, unless it runs on each host.
     package var needsHome: Bool {
         placement.count != .eachHost && (placement.isExclusive || !volumes.isEmpty)
     }

@@ -1,5 +1,5 @@
-// Schedules the agent's jobs. A job never overlaps itself. It repeats after a minute, or sooner if it failed
-// or is cheap.
+// Schedules the agent's jobs. A job never overlaps itself. It repeats after its interval, usually about a minute, or after its
+// retry delay if it failed.
 
 import Primitives
 
@@ -20,8 +20,8 @@ package struct JobSchedule<Key: Hashable> {
     ///
     /// - Parameters:
     ///   - retry: the delay after a failure.
-    ///   - interval: the shortest time between two starts.
-    ///   - pause: how long the job may pause a service, which then runs ten times as long before the next pause.
+    ///   - interval: the shortest time between two starts, after a success.
+    ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed.
     /// - Returns: whether the job should be started now.
     package mutating func begin(
         _ key: Key, retry: MonotonicTime.Duration,
@@ -46,7 +46,7 @@ package struct JobSchedule<Key: Hashable> {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
         let duration: MonotonicTime.Duration = now - entry.startedAt
-        // A job that repeats more than once a minute may run for at most 5% of the time.
+        // Limit a job with a short interval to 5% of the time, but don't delay it beyond the usual interval.
         let earliestRepeat: MonotonicTime =
             entry.startedAt + min(duration * 20, VolumeController.renewalInterval)
         entry.due = max(

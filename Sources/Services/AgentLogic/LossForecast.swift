@@ -189,8 +189,8 @@ package struct LossForecast {
         return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
     }
 
-    /// Returns the group's services that are in other backups than `member`, because the last backups may predate the merging of
-    /// the project's groups.
+    /// Returns the group's services whose data is in other backups than the data of `member`. That happens if the last backups
+    /// predate the merging of the project's groups.
     private func servicesInOtherBackups(
         than member: VolumeGroup.Member, of group: VolumeGroup, _ outcome: Outcome
     )
@@ -239,7 +239,8 @@ package struct LossForecast {
                 }
     }
 
-    /// Marks a service as down if any of its direct or transitive dependencies is down.
+    /// Marks a service as down if any of its direct or transitive dependencies is down. Dependencies that only need to have
+    /// completed are ignored.
     private mutating func propagateToDependents() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
         var rest: [PlacedWorkloadList.PlacedWorkload] = before.list.works.filter {

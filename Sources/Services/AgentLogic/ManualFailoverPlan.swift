@@ -28,7 +28,7 @@ package struct ManualFailoverPlan {
     /// Whether the new home host must be told to accept its directories as they are.
     package private(set) var needsAcceptance = false
 
-    /// Chooses the new home host and the data. Fails if the group has to wait.
+    /// Chooses the new home host and the data. Returns nil if the group has to wait, and throws if `consent` can't be applied.
     package init?(of group: VolumeGroup, consent: Consent?, _ view: VolumeView) throws(Refusal) {
         guard group.fixedMount == nil else { return nil }
         self.group = group

@@ -79,8 +79,8 @@ package struct MoveController {
                 isShort || passes == MoveController.passesMaximum
                 ? try stop(among: groups) : .send(isLast: false)
         case .wait? where (try? current(among: groups))?.members.allSatisfy(\.isStopped) == false:
-            // Abort, because a later stop would belong to another command, which may restart the group while this move sets the
-            // new home host.
+            // Abort, because another command has restarted the group. Any later stop would be that command's, and it could
+            // restart the group again while this move sets the new home host.
             throw .started
         case .stop?, .wait?:
             step = try !hasEnded(view, at: now) ? .wait : isInPlace ? .returnToOrigin : .send(isLast: true)
@@ -118,8 +118,8 @@ package struct MoveController {
         return false
     }
 
-    /// Returns the step that sets the new home host. From here on the group isn't resumed on the old host, where it could be a
-    /// second writer, because the order may take effect even if its response is lost.
+    /// Returns the step that sets the new home host. From here on, a failure doesn't resume the group on the old host. The new
+    /// order may take effect even if its response is lost, and the group would then run twice.
     private mutating func rehome(among groups: [VolumeGroup]) throws(Failure) -> Step {
         resumesAfterFailure = false
         guard try current(among: groups).members.allSatisfy(\.isStopped) else { throw .started }

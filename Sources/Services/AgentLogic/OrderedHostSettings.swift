@@ -8,7 +8,8 @@ package struct OrderedHostSettings: Equatable {
     package var duty: String = HostStatus.SchedulingStatus.open.rawValue
     package var labels: [String: String] = [:]
 
-    /// The last order takes precedence over the host's status, because an absent host hasn't confirmed that order.
+    /// Reads the settings from the host's last order, or else from its status. The order takes precedence because the status of
+    /// an absent host may not reflect that order.
     package init(of name: String, after last: PlacementOrder?, _ view: VolumeView) {
         let present: HostStatus? = view.status(of: name)
         // A host that rejoins after its removal may be a different machine, so its previous settings are ignored.

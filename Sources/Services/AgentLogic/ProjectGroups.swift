@@ -55,8 +55,8 @@ package struct ProjectGroups {
             {
                 destinations.append(found)
             }
-            // The key includes `takesOver`, because a program started without a lease would be restarted to get one. Group keys
-            // aren't encrypted, so a backup destination is included by its index, not by its password.
+            // The key includes `takesOver`, because joining such a group would restart a program that was started without a
+            // lease. Group keys aren't encrypted, so a backup destination is represented by its index, not by its password.
             func key(of part: VolumeGroup) -> String {
                 let number: Int? = ProjectGroups.destination(of: part).flatMap(destinations.firstIndex)
                 let destination: String = destinations.count < 2 ? "" : number.map { "\($0)" } ?? ""
@@ -73,8 +73,8 @@ package struct ProjectGroups {
         return found
     }
 
-    /// Returns a part's backup repository and key ID. Only parts with the same ones are grouped, so that a user's key still opens
-    /// its service's backups.
+    /// Returns a part's backup repository and key ID. Only parts that agree on both are grouped, so that each service's backups
+    /// can still be opened with the key that the user chose for it.
     private static func destination(of part: VolumeGroup) -> [String]? {
         part.backups.first.map { [$0.repository, $0.usedKeyID] }
     }
@@ -134,8 +134,8 @@ extension WorkloadSpec {
 }
 
 extension VolumeView {
-    /// Returns the units in which a group fails over when its home host or that host's data is lost. Until one copy holds all of
-    /// the project's data, each part uses its own copy.
+    /// Returns the subgroups that fail over separately when the group's home host, or that host's data, is lost. The group splits
+    /// into its parts only if copies exist but none holds all of its data.
     package func failoverUnits(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
         let atHome: [String: LineageRecord] = status(of: group.home)?.details.lineages ?? [:]

@@ -57,8 +57,8 @@ package struct SiteController {
     /// Returns the ports to open, and the reason why each other port is blocked. A blocked port doesn't affect other sites.
     ///
     /// - Parameters:
-    ///   - held: the ports that the server has open.
-    ///   - gateway: the published ports of the host's gateway, none of which is newer than a site's claim to that port.
+    ///   - held: the ports that the web server has open.
+    ///   - gateway: the ports that the host's gateway publishes, except those that a site claimed earlier.
     ///   - obstacle: returns why the host refuses a port.
     package static func ports(
         of plan: SitePlan, held: [ServicePort], gateway: [Publication],
@@ -67,7 +67,7 @@ package struct SiteController {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
         var blocked: [ServicePort: ConfigurationError] = [:]
         for port in wanted {
-            // If the claims come from an earlier release and have no time, whichever side has the port open keeps it.
+            // Claims from an earlier release have no timestamp. The web server then keeps a port that it already has open.
             let isEarlier: Bool = plan.routes.contains {
                 $0.ports.contains(port) && $0.time(of: .sitePort(port)) == 0
             }

@@ -30,7 +30,7 @@ package struct SitePlan {
             }
         }
 
-        /// A hash of the route, which changes with anything that the server is told about it.
+        /// A hash of the route's workload and site, which changes whenever the route's server configuration does.
         package var id: String {
             String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
         }
@@ -73,8 +73,8 @@ package struct SitePlan {
 
     package private(set) var routes: [Route] = []
     package private(set) var conflicts: [Conflict] = []
-    /// The routes that only respond with 403, at every port that other routes have opened: closed sites, and omitted sites with
-    /// access restrictions.
+    /// The routes that only respond with 403, at every port that other routes have opened. They stand for sites that deny all
+    /// clients, and for omitted sites with access restrictions.
     package private(set) var closures: [Route] = []
     /// The routes of each host name. The first route determines where the name's certificate comes from.
     package private(set) var byName: [String: [Route]] = [:]
@@ -138,8 +138,8 @@ package struct SitePlan {
         return plan
     }
 
-    /// Returns a route that responds with 403 for those names of `route` that it doesn't serve, except where another workload
-    /// serves exactly the same address.
+    /// Returns a route that responds with 403 for the names of `route`, or nil if no name needs one. A name is skipped if another
+    /// workload, or a route with its own access restrictions, serves exactly that address.
     private func forbiddenRoute(of route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in

@@ -10,8 +10,8 @@ import Workloads
 package struct DirectoryMark: Hashable, Sendable {
     package let directory: String
     package let marker: VolumeMarker?
-    /// The volume that has moved out of this directory, according to this host's records. This is needed because a restore gives
-    /// a volume a different ID than the marker has.
+    /// The volume that has moved out of this directory, according to this host's records. The marker alone isn't enough, because
+    /// a restore changes the volume's ID.
     package let formerVolume: String?
 
     package init(directory: String, marker: VolumeMarker?, formerVolume: String?) {
@@ -29,7 +29,8 @@ package struct StaleDirectory {
     package let host: String
     private let view: VolumeView
 
-    /// Fails unless a later home host has used the data. A user's copy of a directory that is still in use isn't considered stale.
+    /// Returns nil unless a later home host has used the data. A user's copy of a directory that is still in use isn't considered
+    /// stale.
     package init?(_ marks: [DirectoryMark], _ view: VolumeView) {
         var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
         for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
@@ -73,7 +74,8 @@ package struct RelocatedBindMount: Hashable, Sendable {
         package var files: [String] = []
         /// The files that the service has changed too.
         package var conflicts: [String] = []
-        /// The blocked files that were delivered earlier, but of which the home host now has an earlier version again.
+        /// Files whose edits were delivered earlier, but of which the home host now has an older version again. These files are
+        /// blocked.
         package var reverted: [String] = []
         /// The unedited files of which the home host has another version, or none. These aren't included in `files`.
         package var differing: [String] = []

@@ -2,8 +2,8 @@ import Primitives
 
 /// Decides when a snapshot that belongs to no volume group may be removed.
 ///
-/// The orders of a group's services arrive one at a time, so the group appears split for a moment when its home host changes. The
-/// previous home host still needs the snapshot to find out which volumes have later writes.
+/// The removal is delayed because a group appears split for a moment when its home host changes: its services' orders arrive one
+/// at a time. The previous home host still needs the snapshot to find out which volumes have later writes.
 package struct UnusedSnapshots {
     private static let gracePeriod: MonotonicTime.Duration = .seconds(10)
 

@@ -16,8 +16,8 @@ package struct VolumeJob: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// The lease has expired: the host with the newest data adopts its copy, and a new order makes it the home host.
         case takeOver(by: String)
-        /// Rewrite the order to name `home`, because its epoch is older than that host's data or than the voters' promise, or
-        /// because of `HomeConflictResolver`.
+        /// Rewrite the order to name `home`. This is needed if the order's epoch is older than that of the data on `home` or of
+        /// the voters' promise, or if `HomeConflictResolver` has chosen `home`.
         case repair(home: String)
         /// Give these members new group keys (`ProjectGroups`).
         case regroup([WorkloadName: String])
@@ -103,11 +103,13 @@ package struct VolumeController {
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
     /// The delay that staggers the hosts that could write the same order, in seconds per host.
     private static let turnSeconds: UInt64 = 4
-    /// How long a new home host waits for the first start before it examines adopted volumes. A later order may still keep the
-    /// service on its previous home, and volumes that got the new epoch without being used would then outrank that host's writes.
+    /// How long a new home host waits for the service's first start before it examines adopted volumes. Examination gives them
+    /// the new epoch. If a later order kept the service on its previous home host, these unused volumes would then outrank that
+    /// host's writes.
     private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
-    /// Since when each delayed job has been due: a change of the home host, or the first examination after one.
+    /// The time at which each delayed job first became due. Delayed jobs change a group's home host or keys, or examine newly
+    /// adopted volumes.
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
     /// Whether a takeover may be imminent, so that the agent should decide more often.
     package private(set) var isTakeoverPending = false
@@ -232,7 +234,7 @@ package struct VolumeController {
         if case .takeOver(let successor) = kind {
             operators = operators.filter { $0 == successor } + operators.filter { $0 != successor }
         } else {
-            // Leave the first turn empty, because a status may arrive before the order that explains it.
+            // Delay even the first operator host by one turn, because a status may arrive before the order that explains it.
             operators.insert("", at: 0)
         }
         var turns: Int = operators.firstIndex(of: view.list.host) ?? operators.count
@@ -292,7 +294,8 @@ package struct VolumeController {
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
-        // Retain the volumes until the lease's voters accept the order, because its repair may make this host the home again.
+        // Retain the volumes until the lease's voters accept the order. Until then, the order may be rewritten to make this host
+        // the home again.
         guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
         // After a move, retain the volumes as the second copy until a newer copy exists.
         let isCopied: Bool = view.hosts.contains {

@@ -58,8 +58,8 @@ package struct VolumeCopies {
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
             let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
-            // Include the lineage's epoch, which a first start sets immediately. The volume record follows within seconds, if the
-            // order stays current.
+            // Include the lineage's epoch, because a service's first start sets it immediately. The volume record gets the epoch
+            // some seconds later, and only if the order is still current.
             let started: UInt64 =
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
@@ -71,8 +71,8 @@ package struct VolumeCopies {
             var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
-            // Adoption removes its copy. If the host still has one, that copy is newer or the adoption was interrupted between
-            // two volumes, so ignore the volumes.
+            // Adoption removes the copy that it uses. A remaining copy of the same lineage is therefore newer, or the adoption
+            // was interrupted between two volumes. In both cases, ignore the adopted volumes.
             let isUnfinished: Bool = hostStatus.details.copies(of: volumes).contains { held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
             }
@@ -123,8 +123,8 @@ package struct VolumeCopies {
     }
 
     private static func ranked(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {
-        // Cap the epoch of stale volumes, because a service that was reapplied while its last home host was unresponsive
-        // continues in an earlier epoch than that host's volumes have.
+        // Cap the epoch of other hosts' volumes that are older than the home host's last copy. A service that was reapplied while
+        // its previous home host was unresponsive continues in an earlier epoch than those stale volumes have.
         let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
         func epoch(of copy: Copy) -> UInt64? {
             guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
@@ -134,8 +134,8 @@ package struct VolumeCopies {
         }
         let highest = (live + held).compactMap(epoch).max() ?? 0
         func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
-            // Rank adopted data just below its origin, because it is no newer than the volumes that it came from, whenever it was
-            // adopted.
+            // Rank adopted data just below the volumes that it was copied from. It is no newer than they are, however recently it
+            // was adopted.
             if copy.isAdopted,
                 let origin = live.first(where: {
                     !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
@@ -168,8 +168,9 @@ package struct VolumeCopies {
         newestOnLiveHost(but: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns the data with which the workload starts, without further confirmation, once a user has declared its home host
-    /// lost: the newest data overall, or the newest of the copies that its config requests.
+    /// Returns the data with which the workload may start, without further confirmation, after its home host was declared lost.
+    /// Returns nil if newer data exists on an unresponsive host. Newer data on `home` is ignored if the config requests copies
+    /// (`isCopied`).
     package func successor(of home: String, isCopied: Bool) -> Copy? {
         guard let copy = newestOnLiveHost(but: home), copy.lacking.isEmpty else { return nil }
         let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)

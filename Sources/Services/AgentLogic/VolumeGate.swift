@@ -24,8 +24,8 @@ package struct VolumeGate {
     package var sighting: DirectoryState?
     /// The volume's copies, and its directories on other hosts.
     package var others: [VolumeReplica] = []
-    /// Whether a program is using the directory, or has just exited. If so, the program may continue, and other hosts retain the
-    /// data that the directory lacks.
+    /// Whether a program is using the directory, or has just exited. If so, the volume isn't blocked for being empty or for
+    /// lacking writes that other hosts have.
     package var isInUse = false
     /// Whether there is evidence, other than its lineage record, that this host has had the volume.
     package var wasHere = false
@@ -39,8 +39,8 @@ package struct VolumeGate {
     /// Checks the directory against its stored record.
     ///
     /// - Parameter nonce: a random number, for a new lineage ID or point.
-    /// - Returns: the record to store, with a `hold` if the volume must not be used. If there is no hold, `markerToWrite` must
-    ///   first be written to the directory.
+    /// - Returns: the record to store, with a `hold` if the volume must not be used. If the record has a `markerToWrite`, write
+    ///   that marker to the directory first.
     package func examine(_ stored: LineageRecord?, nonce: UInt64) -> LineageRecord {
         var record: LineageRecord = stored ?? LineageRecord()
         record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
@@ -67,8 +67,8 @@ package struct VolumeGate {
         return record
     }
 
-    /// Assigns a lineage to a volume without a record: a new one, one of an earlier release, or one whose record was lost.
-    /// Returns a hold if its data seems to be missing.
+    /// Assigns a lineage to a volume that has none: a new volume, one from an earlier release, or one whose record was lost.
+    /// Returns a start blocker if the volume's data seems to be missing.
     private func assignLineage(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.StartBlocker? {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = Lineage(id: marker.id, point: marker.point)
@@ -95,8 +95,8 @@ package struct VolumeGate {
             guard marker.point == marked || marked.isLower(than: marker.point) else {
                 return .init(.older, host: holder)
             }
-            // Adopt a later point from the marker, because the marker is written first, and the record's disk alone may have been
-            // rolled back.
+            // Adopt a later point from the marker. The marker is written before the record, and the disk with the record may have
+            // been rolled back separately.
             if lineage.point.isLower(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
@@ -105,7 +105,8 @@ package struct VolumeGate {
         return isEmptied ? .init(.emptied, host: holder) : nil
     }
 
-    /// Returns a hold if another copy of the volume has writes that this directory lacks, unless that copy was explicitly overruled.
+    /// Returns a start blocker if another copy of the volume has writes that this directory lacks, unless that copy was
+    /// explicitly overruled.
     private func holdForNewerData(of record: LineageRecord) -> LineageRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {

@@ -131,9 +131,9 @@ package struct VolumeGroup {
         return holders.sorted { $0.time > $1.time }.prefix(copies - 1).map(\.host)
     }
 
-    /// Returns a host that has used all the volumes in a later epoch than the order's. That happens if a partitioned previous
-    /// home host changed the order before it learned of its successor. Returns the home host itself if a restore there has
-    /// replaced that host's data.
+    /// Returns the live host that alone has used all the volumes in a later epoch than the order's. Such a host exists if a
+    /// partitioned previous home host changed the order before learning of its successor. If a restore on the home host has since
+    /// superseded that data, returns the home host instead.
     package func hostWithLaterData(among hosts: [ViewedHost]) -> String? {
         let epochs = hosts.map { host in
             (host: host, epoch: volumes.map { host.hostStatus.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)

@@ -13,7 +13,7 @@ package struct VolumeHomes {
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
 
-    /// For each workload that can share its project's snapshots, all those that it would share them with.
+    /// For each workload that can share its project's snapshots, the group of workloads that would share them.
     private var projects: [WorkloadName: HomeGroup] = [:]
     /// The home host of each workload whose group has been placed.
     var decided: [WorkloadName: String] = [:]
@@ -50,7 +50,8 @@ package struct VolumeHomes {
         }
         for index in specs.indices {
             specs[index].placement.home = ""
-            // Assign the destination's key to a backup without a password now, because the plan does so only later.
+            // Give a backup without a password the key ID of its destination. The grouping needs the ID now, and the deployment
+            // plan assigns it only later.
             guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
@@ -63,8 +64,7 @@ package struct VolumeHomes {
 
     package func project(of name: WorkloadName) -> HomeGroup? { projects[name] }
 
-    /// Returns the host that has most of the volumes of the workload's project, or nil if none has a home host or the project may
-    /// not run there.
+    /// Returns the eligible host that has the most volumes of the workload's project, or nil if no eligible host has any.
     package func projectHome(of name: WorkloadName, _ view: VolumeView) -> String? {
         guard let project = projects[name] else { return nil }
         var known: [String] = project.volumes.compactMap { homes[$0]?.min() }

@@ -34,7 +34,8 @@ package struct VolumeReplica: Hashable, Sendable {
         }
         let directories: [VolumeReplica] = hosts.compactMap { status in
             let record: LineageRecord? = status.details.lineages?[volume]
-            // A previous home host's hold persists after a late mount, so detect the disk by the volume record, which is stored on it.
+            // A previous home host may still report the volume as missing after its disk was mounted late. The volume record is
+            // stored on that disk, so it shows whether the disk is there.
             let hasDisk: Bool = status.details.record(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk

@@ -31,8 +31,8 @@ package struct VolumeSplit: Equatable, Sendable {
 }
 
 extension VolumeView {
-    /// Returns whether this host may create a volume for an order of `epoch`. It may not if an order of the same or a later epoch
-    /// names another home host for the volume, because a second volume of that name would result.
+    /// Returns whether this host may create a volume for an order of `epoch`. Returns false if an order of the same or a later
+    /// epoch names another home host for the volume, because two volumes would then have that name.
     package func mayCreate(_ volume: String, in epoch: UInt64) -> Bool {
         !list.works.contains { work in
             !["", list.host].contains(work.homeHost) && work.placement.data.epoch >= epoch

@@ -109,14 +109,15 @@ package struct VolumeView {
         return copy
     }
 
-    /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting.
+    /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting,
+    /// or else the newest one.
     package func restorableCopy(of volumes: [String], home: String) -> VolumeCopies.Copy? {
         let held: [VolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
         return held.first { !lacksAwaitedWrites($0, of: volumes, home: home) } ?? held.first
     }
 
-    /// Returns whether the copy lacks writes for which the home host is waiting. A home host whose disk was rolled back or lost
-    /// may have sent that copy before it contacted the host that has those writes.
+    /// Returns whether the copy lacks writes for which the home host is waiting. Such a copy can exist because a home host whose
+    /// disk was rolled back or lost may send a copy before it learns of the newer writes.
     private func lacksAwaitedWrites(_ copy: VolumeCopies.Copy, of volumes: [String], home: String) -> Bool {
         volumes.contains { volume in
             guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
@@ -164,8 +165,8 @@ package struct VolumeView {
         return false
     }
 
-    /// Returns the hosts whose copies the home host no longer updates. A copy less than ten minutes old is spared, because it may
-    /// be the start of a move.
+    /// Returns the live hosts, other than `served`, that have a copy of the group that is more than ten minutes old. A younger
+    /// copy may be the start of a move.
     package func hostsWithStaleCopies(of group: VolumeGroup, besides served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
@@ -205,11 +206,11 @@ extension [ViewedHost] {
             || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
     }
 
-    /// Returns the hosts of which a majority must be alive before these workloads get their first home host: normally those that
-    /// may run them.
+    /// Returns the hosts of which a majority must be alive before these workloads get their first home host. These are normally
+    /// the hosts that may run the workloads.
     ///
-    /// All hosts are used to break a tie. They are also used while an operator host runs an earlier release, which counts all
-    /// hosts, because the two kinds of majority needn't overlap.
+    /// All hosts are returned if exactly half of those are alive. All hosts are also returned while an operator host runs an
+    /// earlier release: that release counts all hosts, and majorities of two different sets needn't overlap.
     package func quorumHosts(on names: [WorkloadName]) -> [ViewedHost] {
         let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   A launcher whose program has the socket starts this process at the first connection, with the listener as its standard
-//   input. The launcher passes the namespace, so no request can choose another. The process exits after a minute without
-//   connections, or with the launcher. Only the routes below are served, and only for GET and HEAD.
+//   When a workload first connects to its Docker socket, its launcher starts this process with the listener as standard input.
+//   The launcher passes the namespace, so no request can choose another. The process exits after a minute without connections, or
+//   with the launcher. Only the routes below are served, and only for GET and HEAD.
 //
 //   This code has the rights of the host's user. A sandboxed process first parses the workload's bytes into a `DockerRequest`.
 

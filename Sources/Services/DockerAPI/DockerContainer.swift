@@ -57,8 +57,8 @@ struct DockerContainer: Equatable {
         all.filter { $0.slot.workload == slot.workload && $0.host == host }
     }
 
-    /// Returns whether the program is still the same run as in `former`. On another host, a new config changes only the version,
-    /// and a new runner only the start time.
+    /// Returns whether the program is still the same run as in `former`. For another host, either an unchanged version or an
+    /// unchanged start time suffices: a new config changes only the version, and a new runner only the start time.
     func isSameRun(_ former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1

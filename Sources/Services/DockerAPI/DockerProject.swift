@@ -66,7 +66,7 @@ struct DockerProject {
 
     private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerProject.container(kept)
-        // Take the start time from the launch record, because the runner's own duration restarts with each runner.
+        // Take the start time from the launch record, because the duration that the runner reports is reset when the runner restarts.
         let directory =
             paths.managedDirectory(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
         if container.state == .running, let launch = FileStatus(directory + "/launch") {
@@ -114,7 +114,8 @@ struct DockerProject {
         return container
     }
 
-    /// Parses the exit code from a `last_end` text of `mesh ps --json`. Returns 1 for an exit without a code.
+    /// Parses the exit code from a `last_end` text of `mesh ps --json`. Returns 128 plus the number for a signal, 0 for an empty
+    /// text, and 1 for any other text.
     static func exitCode(_ end: String) -> Int {
         for (prefix, base) in [("exit code ", 0), ("signal ", 128)] where end.hasPrefix(prefix) {
             return UInt8(end.dropFirst(prefix.count).prefix(while: \.isNumber)).map { base + Int($0) } ?? 1

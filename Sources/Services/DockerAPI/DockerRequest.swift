@@ -77,7 +77,8 @@ extension HTTPRequest {
         !["", "0", "no", "false", "none"].contains(query[name]?.lowercased() ?? "")
     }
 
-    /// Parses a time parameter (`1767225600.5`, or RFC 3339 in UTC) into milliseconds since 1970. Returns nil if it is absent.
+    /// Parses a time parameter (`1767225600.5`, or RFC 3339 in UTC) into milliseconds since 1970. Returns nil if the parameter is
+    /// absent, zero or negative.
     fileprivate func time(_ name: String) throws(CommandError) -> Int? {
         guard let text = query[name], !text.isEmpty else { return nil }
         guard let seconds = Double(text) ?? WallTime.seconds(rfc3339: text).map(Double.init),

@@ -1,5 +1,5 @@
-// A JSON value (RFC 8259). Parsing is strict about syntax but lenient about keys. Key order and the digits of numbers are
-// preserved, so that a sidecar's response can be passed on unchanged.
+// A JSON value (RFC 8259). The parser accepts unknown and duplicate keys. Key order and the digits of numbers are preserved, so
+// that a sidecar's response can be passed on unchanged.
 
 package indirect enum JSON: Hashable, Sendable {
     case null

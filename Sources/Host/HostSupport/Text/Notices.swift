@@ -1,4 +1,4 @@
-/// Delivers progress messages and warnings from library code. The library's caller decides where they go.
+/// Delivers progress messages and warnings from library code to a receiver that the command installs.
 package enum Notices {
     @TaskLocal private static var receiver: (@Sendable (String) -> Void)?
 

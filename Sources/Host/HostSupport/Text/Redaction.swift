@@ -33,8 +33,8 @@ package enum Redaction {
         return (lines.joined(separator: "\n"), count)
     }
 
-    /// Redacts a workload's config in JSON. Only the program and the option names of its command are preserved, because only the
-    /// program knows what the other arguments mean.
+    /// Redacts a workload's config in JSON. In its `command`, only the program and the option names are preserved, because any
+    /// other argument could be a secret.
     package static func apply(configuration text: String) -> (text: String, count: Int) {
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else { return (text, 0) }
         var count = 0
@@ -63,8 +63,8 @@ package enum Redaction {
         return word.hasPrefix("--") ? word : String(word.prefix(2))
     }
 
-    /// Redacts one line. Each regex is tried only if the line contains one of its keywords, which few lines do, because matching
-    /// takes microseconds per byte and a line of flows can be many kilobytes long.
+    /// Redacts one line. Each regex is tried only if the line contains one of its keywords, because regex matching takes
+    /// microseconds per byte and a line can be many kilobytes long.
     private static func apply(line: Substring, _ words: LineWords) -> (Substring, Int) {
         var text: String?
         var count = 0
@@ -104,13 +104,13 @@ package enum Redaction {
         "access_key", "private-key", "private_key", "credential", "cookie",
     ]
 
-    /// The keywords of which every match of `option` and `userPair` contains one.
+    /// Every match of `option` and `userPair` is expected to contain one of these keywords, when lowercased.
     private static let options = [
         "pass ", "pass=", "pass\"", "auth ", "auth=", "auth\"", "-key ", "-key=", "-key\"", " -u ",
         " --user ",
     ]
 
-    /// The keywords of which every match of `shape` contains one.
+    /// Every match of `shape` contains one of these keywords, when lowercased.
     private static let shapes = [
         "akia", "asia", "ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_", "glpat-", "xox", "eyj", "aiza",
         "sk-", "sk_", "rk-", "rk_", "npm_",

@@ -13,7 +13,7 @@ struct DomainTroubles {
     private static let intervalMilliseconds = 10_000
     private var nextLookAt = 0
 
-    /// Writes the current problems to the file. Their causes are omitted from the texts, because they may name a user's files.
+    /// Writes the current problems to the file, at most every 10 s. The texts omit the problems' causes, which may name a user's files.
     mutating func writeCurrentTroubles(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts)
         throws
     {
@@ -22,7 +22,7 @@ struct DomainTroubles {
         else { return }
         nextLookAt = MonotonicTime.millisecondsExcludingSuspend() + DomainTroubles.intervalMilliseconds
         var troubles: [AlertCondition] = []
-        // Only the first live host reports the services that no host runs, so that each is reported once.
+        // Only the first live host that reports lineages raises alerts for waiting services, so that each is reported once.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {

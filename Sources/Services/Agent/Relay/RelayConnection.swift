@@ -89,7 +89,7 @@ final class RelayConnection {
         return .goesOn
     }
 
-    /// Sets each side's epoll events: input while the other side keeps up, and output while bytes are pending.
+    /// Sets each side's epoll events: input if the other side has no pending bytes, and output if this side has some.
     func updateEpoll(_ epoll: Int32) {
         func events(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
             let reads = !side.hasEnded && other.waiting.isEmpty

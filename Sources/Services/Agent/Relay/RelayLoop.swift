@@ -7,7 +7,7 @@ import HostSupport
 import SystemIO
 
 final class RelayLoop {
-    /// The number of descriptors reserved for other uses than connections: standard streams, listeners and epoll.
+    /// The number of descriptors reserved for standard streams, listeners and epoll.
     static let otherDescriptors = 64
     private static let scratchBytes = 256 << 10
     /// The most connections accepted before other events are handled.

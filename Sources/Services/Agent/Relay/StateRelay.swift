@@ -1,5 +1,5 @@
-// The program that replaces a Redis service with mesh's own state store, by relaying port 6379 to `state.mesh`. With arguments
-// (`web.shop.mesh:9090`), it relays each of those ports instead, in place of a Kubernetes Service.
+// A relay program that stands in for a Redis service, by forwarding port 6379 to `state.mesh`. With arguments such as
+// `web.shop.mesh:9090`, the program forwards those ports instead, and stands in for a Kubernetes Service.
 
 import CLinuxShims
 import Glibc

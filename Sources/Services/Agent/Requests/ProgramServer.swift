@@ -30,7 +30,7 @@ final class ProgramServer {
                 try? ProgramExecRequest(canonical: $0, needsWords: query.kind == .exec)
             })
         else { throw HostMessage.unexpected }
-        // If the instance is given by ID, it must belong to the workload for which the caller is authorized.
+        // If the instance is given by ID, it must belong to the workload for which the requesting host is authorized.
         let isOfWorkload =
             try InstanceName(instance).workload == workload
             || query.kind == .exec
@@ -103,10 +103,10 @@ final class ProgramServer {
         for stream in Set(streams) { close(stream) }
     }
 
-    /// Returns an in-memory file with the spec that the caller sent, or nil if the applied version should run.
+    /// Returns an in-memory file with the spec that the requesting host sent, or nil if the applied version should run.
     private func sentSpec(_ query: HostQuery) throws -> InheritedFile? {
         guard let text = query.details["spec"].text else { return nil }
-        // The spec must be for the workload that the query names, because the caller's key was checked only for that name.
+        // The spec must be for the workload that the query names, because the peer's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
             spec.workload.description == query.name, spec.decodedConfiguration?.workload == spec.workload,
             spec.files.allSatisfy({ GeneratedVolume.isGeneratedFileName($0.name) })
@@ -142,7 +142,7 @@ final class ProgramServer {
         for index in outputs.indices { while try forwardOutput(index) {} }
         try reportRead()
         try server.send(ProgramFrame.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
-        // Drain the remaining input, which would otherwise reset the connection before the caller has read the exit status.
+        // Drain the remaining input, which would otherwise reset the connection before the peer has read the exit status.
         server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
         _exit(0)
@@ -188,7 +188,7 @@ final class ProgramServer {
             let count = bytes.withUnsafeBytes { write(input, $0.baseAddress, $0.count) }
             if count < 0, errno == EAGAIN || errno == EINTR { return }
             guard count > 0 else {
-                // End of input, or the program has stopped reading. Send no acknowledgement, so that the caller sends no more.
+                // The input has ended, or the program has stopped reading. Send no acknowledgement, so that the peer stops sending.
                 if terminal == nil, input >= 0 { close(input) }
                 input = -1
                 waiting = []
@@ -202,7 +202,7 @@ final class ProgramServer {
         }
     }
 
-    /// Forwards available output of one stream to the caller, and returns whether there was any.
+    /// Forwards available output of one stream to the peer, and returns whether there was any.
     @discardableResult
     private func forwardOutput(_ index: Int) throws -> Bool {
         var buffer = [UInt8](repeating: 0, count: 56 << 10)

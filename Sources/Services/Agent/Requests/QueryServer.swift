@@ -23,7 +23,7 @@ final class QueryServer {
 
     func serve(_ query: HostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw unauthorizedError() }
-        // Disable the timeout, because the caller may be blocked by a pager. The sidecar resets the connection of a lost caller.
+        // Disable the timeout, because the peer may be blocked by a pager. If the peer is lost, the sidecar resets the connection.
         link.stream.setTimeout(seconds: 0)
         link.stopWatchingPeer()
         let reports = HostReports(paths: paths, covers: isAuthorized)
@@ -60,7 +60,7 @@ final class QueryServer {
         try link.send(.done)
     }
 
-    /// Discards workloads' data, unless it includes a volume of a workload that the caller may not operate.
+    /// Discards workloads' data. Throws if the data belongs to, or is used by, a workload that the peer may not operate.
     private func discard(_ data: DataDiscardRequest) throws {
         let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
             $0.value.volumes.contains(where: data.volumes.contains)
@@ -87,7 +87,8 @@ final class QueryServer {
         try link.send(.bytes(bytes))
     }
 
-    /// Throws if the caller's operator key was revoked or has expired. The check runs at most once a second.
+    /// Throws if the peer's certificates have become invalid, or its operator rights have changed. The check runs at most once a
+    /// second.
     func verifyOperatorKey() throws {
         guard MonotonicTime.millisecondsExcludingSuspend() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
@@ -96,7 +97,7 @@ final class QueryServer {
         checkedAt = MonotonicTime.millisecondsExcludingSuspend()
     }
 
-    /// Sleeps for `milliseconds`, and exits the process if the caller disconnects.
+    /// Sleeps for `milliseconds`, and exits the process if the peer disconnects or sends anything.
     func pause(milliseconds: Int) throws {
         if Poll.wait(for: .input(link.stream.descriptor), milliseconds: milliseconds) == .ready { _exit(0) }
     }

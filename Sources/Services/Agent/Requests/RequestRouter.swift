@@ -12,8 +12,8 @@ import Workloads
 package final class RequestRouter {
     private let link: HostLink
     private let paths: MeshPaths
-    /// The handler of volume requests. It is created at the first request that needs it, because it requires the domain's state,
-    /// which queries don't.
+    /// The handler of volume requests. It is created lazily, because it requires the domain's state, and queries must work
+    /// without that state.
     private var volumes: VolumeRequests?
 
     /// Runs the handshake, and returns once the calling host is authenticated.
@@ -41,7 +41,7 @@ package final class RequestRouter {
     }
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
-        // Handle this first, so that a host that has just booted can answer it before it has the domain's state.
+        // Handle the inventory request first, so that a host that has just booted can answer before it has the domain's state.
         if request == .inventory { return .bytes(HostInventory.verifiedInventory(paths).encoded()) }
         if let answer = try ProjectTransfer(paths).answer(request, over: link) { return answer }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
@@ -93,7 +93,7 @@ package final class RequestRouter {
     private func sendRefusal(_ reason: CommandError) throws {
         volumes?.resumePausedServices()
         try link.send(.refused(what: reason.what, fix: reason.fix))
-        // Drain the input, because the caller may still be sending blocks and reads the refusal only after the last one.
+        // Drain the input, because the peer may still be sending blocks and reads the refusal only after the last one.
         link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
     }

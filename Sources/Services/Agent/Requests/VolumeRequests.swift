@@ -1,4 +1,4 @@
-// Answers another host's requests about volumes. Each is authorized against this host's own deployment orders and the caller's
+// Answers another host's requests about volumes. Each request is authorized against this host's deployment orders and the peer's
 // certificates.
 
 import AgentLogic
@@ -41,16 +41,16 @@ final class VolumeRequests {
         resumptions = []
     }
 
-    /// Stores the signed orders that `resume` submits to restart the volume's services.
+    /// Stores the signed orders that `resumePausedServices` submits to restart the volume's services.
     func storeResumeOrders(_ orders: [[UInt8]], for volume: String) throws {
         _ = try authorizedGroup(volume)
         resumptions = orders
     }
 
-    /// Returns the group that uses `volume`, waiting briefly for the expected one because a request can arrive before the order
-    /// that caused it.
+    /// Returns the group that uses `volume`. Waits up to 5 s for `isExpected`, because a request can arrive before the order that
+    /// caused it.
     ///
-    /// - Returns: the current group, which the caller must still check.
+    /// - Returns: the current group, even if it doesn't satisfy `isExpected`.
     private func group(withVolume volume: String, awaiting isExpected: (VolumeGroup) -> Bool) throws
         -> VolumeGroup
     {
@@ -64,11 +64,11 @@ final class VolumeRequests {
         return try found ?? hosts.group(withVolume: volume)
     }
 
-    /// Returns the group that uses `volume`, after verifying that the peer may operate it.
+    /// Returns the group that uses `volume`, after verifying that the peer may operate it or is this host.
     ///
     /// - Parameters:
     ///   - isHome: whether this host must be the volume's home host.
-    ///   - workloads: the members that the caller expects the group to have; empty for any.
+    ///   - workloads: the members that the peer expects the group to have; empty for any.
     func authorizedGroup(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws
         -> VolumeGroup
     {
@@ -177,10 +177,10 @@ final class VolumeRequests {
             of: copy, among: VolumeRecords(paths: paths).copies(of: copy.volumes), try hosts.volumeView())
     }
 
-    /// Fetches the images and project files that may exist only on the volume's home host, because users take a listed copy to
-    /// mean that the home host can be lost.
+    /// Fetches the images and project files that may exist only on the volume's home host. Users who see a listed copy expect the
+    /// service to survive the loss of that host.
     ///
-    /// A failure must not leave the data unprotected, so it is only logged. The agent's jobs retry both steps.
+    /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry both steps.
     private func fetchPrerequisites(of record: VolumeRecord) {
         let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
         var home: DomainHosts.Host?
@@ -249,8 +249,8 @@ final class VolumeRequests {
             takeover: isLoss ? record.takeover(at: VolumeRecords.currentMilliseconds) : nil)
     }
 
-    /// Throws if a volume was restored on this host after `copy` was made. Such a restore may overtake a move, and its data was
-    /// already promised to the service.
+    /// Throws if a volume was restored on this host after `copy` was made. A restore can finish during a move, and the move must
+    /// not overwrite the restored data.
     private func requireNotRestored(since copy: VolumeRecord) throws {
         for volume in copy.volumes {
             guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,

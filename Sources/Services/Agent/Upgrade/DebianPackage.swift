@@ -1,5 +1,5 @@
-// Handles mesh as a Debian package: its dependencies, its installation alongside other users of apt, and repacking the installed
-// version.
+// Handles mesh as a Debian package: installs its dependencies, installs the package while holding apt's lock, and repacks the
+// installed version.
 
 import Glibc
 import HostClient
@@ -54,8 +54,8 @@ package struct DebianPackage: Equatable {
                 "the package is for \(architecture), but this host is \(own)",
                 fix: "upgrade each architecture separately, with --host NAME and a matching package")
         }
-        // Skip apt if the dependencies are unchanged, or if an installation is unfinished: apt then does nothing, and only dpkg
-        // can replace it.
+        // Skip apt if the dependencies are unchanged, or if no package is fully installed. apt refuses to work after an
+        // unfinished installation, which only dpkg can replace.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
         // Parse lines of the form `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`.
         let lines: [[Substring]] = try satisfy(["--simulate"]).outputLines.map { $0.split(separator: " ") }
@@ -90,7 +90,8 @@ package struct DebianPackage: Equatable {
 
     // MARK: Installation
 
-    /// Installs the package with dpkg. Its scripts restart nothing, because the caller does that after testing the release.
+    /// Installs the package with dpkg. `MESH_UPGRADE` keeps the package's scripts from restarting anything, because `HostUpgrade`
+    /// restarts the daemons after testing the release.
     static func install(_ file: String, say: (String) -> Void) throws(CommandError) {
         let lock: Int32 = try lock(say: say)
         defer { close(lock) }
@@ -101,7 +102,7 @@ package struct DebianPackage: Equatable {
         }
     }
 
-    /// Takes the lock that apt and unattended-upgrades hold while they work.
+    /// Takes the lock that apt and unattended-upgrades hold while they work, and returns its descriptor. Waits up to 10 minutes.
     private static func lock(say: (String) -> Void) throws(CommandError) -> Int32 {
         let file: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o640)
         guard file >= 0 else {

@@ -72,7 +72,7 @@ package final class HostUpgrade {
         report(outcome)
     }
 
-    /// Runs all steps of the upgrade, and returns the number of leader sidecars that still have to be replaced.
+    /// Runs all steps of the upgrade. Returns the number of sidecars that lead a strong state and still have to be replaced.
     private func upgrade() throws(CommandError) -> Int {
         files = try installation.neededFiles()
         var running: Set<Controller.Daemon> = []
@@ -176,7 +176,8 @@ package final class HostUpgrade {
         return path
     }
 
-    /// Completes the transferred files to a full set of five executables, and returns their directory.
+    /// Adds the executables that weren't transferred to the next release's directory, and returns that directory. They come from
+    /// the package, or else from the current installation.
     private func unpackNext() throws -> String {
         let directory: String = paths.nextReleaseDirectory
         let source = try ReleaseSource(files == [.package] ? nextPackage() : installation.directory, paths)
@@ -253,7 +254,7 @@ package final class HostUpgrade {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
-        // Wait for the daemon to reconnect, because new sidecars need to learn their callees, and the next host's upgrade needs
+        // Wait for the daemon to reconnect. New sidecars need the node to find their callees, and the next host's upgrade needs
         // this host's heartbeat.
         if isLinked { _ = try RunningNode(directories).waitForNeighbour(within: 30) }
         if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
@@ -261,7 +262,8 @@ package final class HostUpgrade {
     }
 
     private func start(_ daemon: Controller.Daemon) throws {
-        // Use the unit only if it is the daemon's own, because a node that an earlier release started is in the runner's cgroup.
+        // Use the unit only if it belongs to this daemon. A node that an earlier release started is in the runner's cgroup, and
+        // so appears to belong to the runner's unit.
         if let name = units[daemon], (daemon == .runner) == (name == "mesh-runner.service") {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
             let unit = ServiceUnit(name)

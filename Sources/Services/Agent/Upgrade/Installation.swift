@@ -88,7 +88,8 @@ struct Installation {
         return now - ticks * 1_000 / sysconf(Int32(_SC_CLK_TCK))
     }
 
-    /// Returns the process ID of the node or the runner, or nil unless it belongs to this installation and this user may restart it.
+    /// Returns the process ID of the node or the runner. Returns nil if the daemon isn't running, is known to belong to another
+    /// installation, or may not be restarted by this user.
     func process(of file: ReleaseFile) -> pid_t? {
         guard file != .node || paths.domain == paths.state || geteuid() == 0,
             let process = Installation.listeningProcess(

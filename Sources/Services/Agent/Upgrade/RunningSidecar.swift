@@ -108,8 +108,8 @@ struct RunningSidecar {
             throw replacementError("isn't ready after \(readySeconds) s")
         }
         if before?["withheld"].bool == true { _ = post("/readiness", "unready") }
-        // Wait for the previous sessions to be restored, because only a caller with a session learns that its callee is leaving,
-        // and waits for it. The wait is limited because a peer may have exited.
+        // Wait for the previous sessions to be restored. When a callee's sidecar is replaced later, only the workloads that have
+        // a session with it learn of that and wait. The wait is limited because a peer may have exited.
         _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasWorkloadExited || peers.isSuperset(of: known) }
         // Wait until this replica has caught up, because only then may the next replica be replaced.
         if instance.configuration?.consistency == .strong {
@@ -124,8 +124,8 @@ struct RunningSidecar {
         return !hasWorkloadExited
     }
 
-    /// Brings the sidecar back after a rollback has restored the previous executable. A new sidecar that hangs at startup is
-    /// killed first, so that the previous one can start.
+    /// Ensures that the workload has a ready sidecar after a rollback has restored the previous executable. A new sidecar that
+    /// hangs at startup is killed first. Returns false on timeout.
     func revive() -> Bool {
         guard !hasWorkloadExited, !isNewSidecarReady else { return true }
         for child in RunningSidecar.children(of: launcher).subtracting(children) { kill(child, SIGKILL) }

@@ -114,8 +114,8 @@ package struct UpgradeService {
 }
 
 extension QueryServer {
-    /// Serves an upgrade request. The caller's key must cover all workloads, because new executables can do anything in this
-    /// host's name.
+    /// Serves an upgrade request. The peer's operator key must cover all workloads, because new executables can do anything in
+    /// this host's name.
     func upgrade(_ query: HostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw unauthorizedError(of: "*/*") }
         try UpgradeService(paths: paths).answer(
