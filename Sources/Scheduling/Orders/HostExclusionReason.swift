@@ -11,22 +11,23 @@ package enum HostExclusionReason: Hashable, Sendable {
     /// The machine runs from a copy of the disk of a host that was already running. `file` records this finding.
     case clone(file: String)
 
-    /// Returns nil while the domain still trusts this host's issuer (its intermediate certificate authority).
+    /// Returns `removed` if the domain no longer trusts this host's issuer (its intermediate certificate authority), and otherwise nil.
     package init?(of issuer: Certificate, _ trust: OrderTrust) {
         let key = issuer.signingKey.keyID
         let roster = trust.bundle.roster
         let isManager = roster.managers.contains { $0.hostKeyID == key }
-        // A removed root dismisses the host only if it has no other, because a stolen manager may have added a root in the name
-        // of a host that stays.
+        // The removal of a root excludes its host only if the host has no other root. An attacker with a manager's key may have
+        // added the removed root in the name of a legitimate host.
         let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
         let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
-        // A manager isn't affected by losing its issuer's root, because its own root can certify it again.
+        // A manager isn't excluded when the root that signed its issuer is removed, because its own root can certify the issuer again.
         let isCutOff = !isManager && trust.bundle.isVoidedByRootRemoval(issuer)
         guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
         self = .removed
     }
 
-    /// Also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`, which applies until the machine has a new key.
+    /// Like `init(of:_:)`, but also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`. The machine counts
+    /// as a clone while that content equals its issuer's key ID.
     package init?(of issuer: Certificate, _ trust: OrderTrust, cloned: [UInt8]?, _ paths: MeshPaths) {
         let clone: HostExclusionReason? =
             cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil

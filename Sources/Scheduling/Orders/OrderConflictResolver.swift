@@ -44,7 +44,8 @@ package struct OrderConflictResolver: Sendable {
     package typealias CurrentOrders = [String: (order: PlacementOrder, bytes: [UInt8])]
 
     package enum Step: Sendable {
-        /// Put the order into effect. Under a key with `formerPrefix`, store it as the workload's previous order instead.
+        /// Put the order into effect. If the key starts with `PlacementOrder.formerPrefix`, store it as the workload's previous
+        /// order instead.
         case follow(key: String, PlacementOrder, [UInt8])
         case write(key: String, [UInt8])
     }
@@ -59,8 +60,8 @@ package struct OrderConflictResolver: Sendable {
 
     /// The limit on the total size of retained rejected orders, needed because any host can write to the store.
     private static let refusedBytesMaximum = 16 << 20
-    /// The minimum interval between overwrites of a revoked order, because a host that is unaware of the removal writes it back
-    /// each time.
+    /// The minimum interval between overwrites of a revoked order in the store. A host that hasn't learned of the revocation
+    /// writes the order back each time.
     package static let answerTimeout = MonotonicTime.Duration.seconds(5)
 
     package init() {}
@@ -86,7 +87,8 @@ package struct OrderConflictResolver: Sendable {
         let new = order.issuedAt
         // Break ties within one millisecond by comparing bytes, so that all hosts choose the same order.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
-        // If the times are equal and either is an outline (a redacted order), this is the same order sealed differently, so accept it.
+        // If the times are equal and either order is redacted (an outline), both are the same order encrypted for different
+        // hosts. Accept the store's version.
         if old == new, order.spec?.isOutline == true || known.order.spec?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }

@@ -28,7 +28,7 @@ package struct PlacedWorkloadList: Hashable, Sendable {
     package var works: [PlacedWorkload] = []
     /// Whether the hosts' shared state has been read; otherwise the list may be stale.
     package var isHeard = false
-    /// The last encoded `HostStatus` of each former host, which has since been removed from scheduling.
+    /// The last encoded `HostStatus` of each host that has been removed from scheduling.
     package var formerHosts: [[UInt8]] = []
 
     package init() {}

@@ -23,8 +23,8 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// The trust domain that the order applies to, or nil if it is only for the local host.
     package var domain: TrustDomainID?
-    /// The time of issue in milliseconds, which is later than that of every order known to its author. So it also serves as the
-    /// order's sequence number.
+    /// The time of issue, in milliseconds. The issuer chooses a time after that of every order it knows, so the time also serves
+    /// as a sequence number.
     package var issuedAt: WallTime
     package var subject: Subject
     /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.
@@ -40,11 +40,12 @@ package struct PlacementOrder: Hashable, Sendable {
     package var restartsInPlace: Bool = false
     /// In an order that removes a host, the key ID of that host's issuer, because another machine may reuse its name later.
     package var hostKeyID: [UInt8]?
-    /// In an order that removes a lost host, the time at which that host's runner last started, by its own clock, which may have
-    /// been months ahead.
+    /// For an order that removes a lost host, the last start time of that host's runner. The time is from the lost host's clock,
+    /// which may have been months ahead.
     package var hostRun: UInt64?
 
-    /// For an order that removes a lost host, the latest runner start on that host that the order covers, in milliseconds since 1970.
+    /// For an order that removes a lost host, the cutoff in milliseconds since 1970. The removal applies to that host's runners
+    /// that started up to this time.
     package var lostHostCutoffMilliseconds: UInt64 {
         max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0)
     }
@@ -84,7 +85,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package static let keyPrefix = "order:"
     /// The key prefix for the order that was in effect before the last change of the spec.
     package static let formerPrefix = "former:"
-    /// The scheduling status of a host that was removed from the domain. Its earlier statements no longer apply.
+    /// The scheduling status of a host that was removed from the domain. The statuses that the host published earlier no longer apply.
     package static let removedDuty = "removed"
 
     package var version: UInt64 {
@@ -95,7 +96,7 @@ package struct PlacementOrder: Hashable, Sendable {
     /// The workload's spec, or nil if the order removes a workload or concerns a host.
     package var spec: WorkloadSpec? { subject.spec }
 
-    /// The issue time of this order's fallback: the previous spec, signed in advance as the next order. If the new version fails
+    /// The issue time of this order's fallback, which is a pre-signed order for the previous spec. If the new version fails
     /// during its trial period, a host can activate the fallback without a signing key.
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
@@ -112,7 +113,7 @@ package struct PlacementOrder: Hashable, Sendable {
         (current?.subject.digest ?? 0) == digest
     }
 
-    /// Returns whether this order overwrites a different spec from another host that its author didn't know of.
+    /// Returns whether this order replaces a different spec in `other`, which another host issued without this order's author knowing.
     package func overwritesUnseenChange(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
             return false
@@ -177,8 +178,8 @@ extension PlacementOrder {
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
     }
 
-    /// Returns this order signed with another key. Its time advances only as far as necessary, so that a change in flight still
-    /// supersedes it.
+    /// Returns this order signed with another key. The issue time advances as little as possible, so that a concurrent change
+    /// still supersedes the order.
     package func signedAgain(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
         -> [UInt8]
     {
@@ -220,7 +221,7 @@ extension PlacementOrder {
         try? self.init(body: signed.body)
     }
 
-    /// The certificate attached to an order, which names the signing key and its root.
+    /// Returns the signing key's certificate from an encoded order, or nil if there is no valid encoding of one. Verifies nothing.
     package static func certificate(of bytes: [UInt8]) -> Certificate? {
         try? Certificate(canonical: CBORFields(array: CBOR(canonical: bytes), atMost: 3).bytes(1))
     }

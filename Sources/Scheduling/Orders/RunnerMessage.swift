@@ -33,12 +33,13 @@ package enum RunnerRequest: Hashable, Sendable {
     case placed
     /// Wraps a request about orders or hosts, so that it applies to this host's local orders instead of the domain's.
     indirect case own(RunnerRequest)
-    /// Identifies the connection as the relay to the hosts' shared state. From then on it receives no answers, only entries to write.
+    /// Marks this connection as the link between the runner and the hosts' shared state. From then on, the runner sends it
+    /// entries to write instead of answers.
     case relay
     /// Delivers an entry of the hosts' shared state. An empty key marks the end of the initial entries.
     case told(key: String, value: [UInt8])
-    /// Waits until the runner's revision differs from this one, and is answered by `revision`; 0 returns immediately. The
-    /// revision increases with each change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
+    /// Waits until the runner's revision differs from `after`, and is answered by `revision`. A value of 0 returns immediately.
+    /// The revision increases with each change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
     case watch(after: UInt64)
     /// Adds an order to this connection's batch, with the `digest` of the order that it is to replace.
     case stage([UInt8], expecting: UInt64)

@@ -28,7 +28,8 @@ package struct VolumeExamination: Hashable, Sendable {
     package var workload: WorkloadName
     package var mounts: [Mount]
     package var epoch: UInt64
-    /// The ID of the machine that the home host's name referred to, and the volumes' copy and protection settings; see `DataSettings`.
+    /// `homeMachine` identifies the machine that had the home host's name. `isCopied` and `isProtected` are the volumes' copy and
+    /// protection settings; see `DataSettings`.
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension WorkloadSpec {
-    /// Copies the settings that the runner needs. `embedding(_:continuing:)` adds the config itself.
+    /// Creates a spec with the settings that the runner needs. `embedding(_:continuing:)` adds the config itself.
     package init(settingsOf configuration: WorkloadConfiguration, source: String, directory: String) {
         self.init(
             workload: configuration.workload, configuration: [], source: source, directory: directory)
@@ -21,14 +21,15 @@ extension WorkloadSpec {
         keepsLog = configuration.log == nil
     }
 
-    /// Returns the spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    /// Returns this spec with the config embedded, both in binary form and as text. The text is for people and for hosts of
+    /// earlier releases.
     ///
     /// - Parameter former: the spec of the running programs, if they adopt the new spec without a restart; otherwise nil.
     package func embedding(_ original: WorkloadConfiguration, continuing former: WorkloadSpec?)
         -> WorkloadSpec
     {
         var (spec, configuration) = (self, original)
-        // Placement belongs to the order, not to the config.
+        // Clear the placement settings, because the spec stores them separately from the config.
         configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty

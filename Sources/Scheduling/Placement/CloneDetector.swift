@@ -3,9 +3,10 @@
 //
 // Theory of operation
 //
-//   Each heartbeat carries a `RunnerRunIdentity`. A runner that receives its own host's name with the mark of a later run answers in its
-//   next heartbeats with a MAC of that run's random number. Only a machine with the host's key can compute the MAC, and it is
-//   valid for no other run. So another host, although it can write any heartbeat, can't make this one withdraw.
+//   Each heartbeat carries a `RunnerRunIdentity`. A runner may receive a heartbeat with its own host's name and the identity of a
+//   later run. It then includes a MAC of that run's random number in its next heartbeats. Only a machine with the host's key can
+//   compute the MAC, and it is valid for no other run. So another host can't make this one withdraw, although it can write any
+//   heartbeat.
 
 import Identity
 import Primitives
@@ -38,25 +39,25 @@ package struct RunnerRunIdentity: Hashable, Sendable {
 }
 
 package struct CloneDetector: Sendable {
-    /// The mark of this run, which is sent in this host's heartbeats.
+    /// The identity of this run, which is sent in this host's heartbeats.
     package private(set) var own: RunnerRunIdentity
     /// Whether this machine is a clone, because an earlier run of the same host has proved that it is still alive.
     package private(set) var isClone = false
     private let key: [UInt8]
     private var lastHeard: UInt64?
 
-    /// - Parameter secret: a secret that only this host knows, from which the MAC key is derived.
+    /// Creates a detector for the run `own`. The MAC key is derived from `secret`, which only this host may know.
     package init(_ own: RunnerRunIdentity, secret: [UInt8]) {
         self.own = own
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
     }
 
-    /// Processes the run mark of a heartbeat that carries this host's name.
+    /// Processes the run identity of a heartbeat that carries this host's name.
     ///
-    /// - Returns: whether it belongs to a newly seen other run, which should be sent a heartbeat immediately.
+    /// - Returns: whether the identity belongs to a newly seen other run, which should be sent a heartbeat immediately.
     package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
-        // Ignore this run's own mark, and marks with a different restoration, because the restoration decides between a restored
-        // host and its original.
+        // Ignore this run's own identity. Also ignore a run with a different restoration time, because `HostRestoration` settles
+        // the conflict between a restored host and its original.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == authenticationCode(for: own) { isClone = true }
         if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }

@@ -15,8 +15,8 @@ extension DomainKnowledge {
         return duration * max(most, UInt64(hosts.count)) / most
     }
 
-    /// Returns how long a host may be silent before it is presumed dead. The time doubles after a false alarm, so that a flapping
-    /// link reschedules programs only once.
+    /// Returns how long a host may be silent before it is presumed dead. The time doubles after the host was wrongly presumed
+    /// dead, so that an unstable link doesn't reschedule its workloads repeatedly.
     private func silenceLimit(of known: KnownHost) -> MonotonicTime.Duration {
         let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
         let isPaced = known.beats == 0 || earlier.contains(known.hostStatus.host)
@@ -38,8 +38,8 @@ extension DomainKnowledge {
         at now: MonotonicTime
     ) -> Bool {
         guard let known = hosts[host], known.beat != beat else { return false }
-        // Set aside a heartbeat from a run whose status hasn't arrived, because it must not keep an earlier run's assignments
-        // alive. Heartbeats and statuses travel separately.
+        // Heartbeats and host statuses travel separately. If this heartbeat is from a runner start whose status hasn't arrived,
+        // store it for later. Otherwise it would keep the assignments of the host's previous runner valid.
         if let run, run != known.hostStatus.begun {
             hosts[host]?.earlyBeat = (run, beat, now)
             return false
@@ -93,7 +93,8 @@ extension DomainKnowledge {
 
     // MARK: The monitoring ring
 
-    /// Returns the time at which a silent host is reported to all other hosts, or nil if its heartbeat isn't awaited.
+    /// Returns the time at which a silent host is reported to all other hosts, or nil if the host is unknown or its heartbeat
+    /// isn't awaited.
     func overdueTime(of host: String) -> MonotonicTime? {
         guard awaited.contains(host), let known = hosts[host] else { return nil }
         return max(known.heardAt, known.deadline.subtractingClamped(Limits.refutationDuration))
@@ -208,7 +209,7 @@ extension DomainKnowledge {
         rebooting = awaited
     }
 
-    /// Returns whether another host has reserved the workload, in order to run it again after its reboot.
+    /// Returns whether a live or rebooting host has reserved the workload, in order to run it again after its reboot.
     func isReservedAcrossReboot(_ name: WorkloadName) -> Bool {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
@@ -242,11 +243,12 @@ extension Limits {
     static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
     /// How long a host's silence timeout stays doubled after it was wrongly presumed dead because of a short silence.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
-    /// How long a workload with data in its own files waits for a host that was shut down.
+    /// How long a workload that keeps data in its own files stays reserved for a host that was shut down.
     package static let rebootDuration: MonotonicTime.Duration = .seconds(300)
-    /// How long this host waits after starting for heartbeats from the hosts that it knows from its disk.
+    /// How long this host waits after startup for a first heartbeat from the hosts recorded on its disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
-    /// The total heartbeats per second of hosts of earlier releases, which they share if the domain has more hosts than that.
+    /// The domain-wide budget of heartbeats per second in earlier releases. In a domain with more hosts than this, each sends
+    /// less often.
     static let heartbeatsPerSecond: UInt64 = 100
     /// The number of ring neighbours that each host monitors.
     static let watchedHosts = 4
@@ -254,12 +256,12 @@ extension Limits {
     static let probeBeats: UInt64 = 4
     /// The maximum number of dead hosts that one heartbeat probes.
     static let askedDeadMaximum = 8
-    /// Assignments stay valid if at least this many hosts fall silent within `massSilenceDuration`, and they are over a third of
-    /// all hosts or all monitored ones.
+    /// The minimum number of hosts that must fall silent within `massSilenceDuration` for a network failure to be assumed. They
+    /// must also be over a third of all hosts, unless no host is heard at all. Their assignments then stay valid for a while.
     static let massSilenceHostsMinimum = 3
     static let massSilenceDuration = MonotonicTime.Duration.seconds(30)
-    /// After a mass silence, how long the first host's assignments stay valid. The other hosts follow at intervals, all within
-    /// about `releaseDuration`.
+    /// After many hosts fall silent together, how long the first host's assignments stay valid. The other hosts' assignments
+    /// expire one by one afterwards, all within about `releaseDuration`.
     package static let holdDuration = MonotonicTime.Duration.seconds(15)
     static let releaseIntervalMaximum = MonotonicTime.Duration.seconds(5)
     static let releaseDuration = MonotonicTime.Duration.seconds(100)

@@ -1,4 +1,4 @@
-// A host's knowledge of the other hosts and of the specs, indexed so that the cost of a change depends only on its size.
+// A host's knowledge of the other hosts and of the workload specs. Indexes limit the work after a change to the affected workloads.
 
 import Identity
 import Primitives
@@ -21,7 +21,8 @@ struct DomainKnowledge: Sendable {
         var falseAlarmAt: MonotonicTime?
         /// Whether the host has restarted since its last heartbeat, so that its silence was no false alarm.
         var hasRestarted = false
-        /// The last heartbeat from a run whose status hasn't arrived yet. It is processed when that status arrives.
+        /// The last heartbeat from a newly started runner whose host status hasn't arrived yet. It is processed when that status
+        /// arrives.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
 
         /// The time at which the host is presumed dead, if its heartbeat is awaited and none arrives.
@@ -30,7 +31,7 @@ struct DomainKnowledge: Sendable {
 
     var hosts: [String: KnownHost] = [:]
     private(set) var specs: [WorkloadName: PlacedSpec] = [:]
-    /// The workloads that have an instance on each host.
+    /// The workloads that are configured to run one instance on every host.
     private(set) var everywhere: Set<WorkloadName> = []
     /// The autoscaled workloads.
     private(set) var scaled: Set<WorkloadName> = []
@@ -41,12 +42,12 @@ struct DomainKnowledge: Sendable {
     /// The other hosts that were alive at the last placement decision, and those that were dead.
     var living: Set<String> = []
     var dead: Set<String> = []
-    /// Silent hosts whose assignments still apply. These are the `held` hosts, and those known from disk that haven't sent a
-    /// heartbeat yet, because this host may be the one that was offline.
+    /// Silent hosts whose assignments still apply. These are the `held` hosts, and the hosts known from disk that haven't sent a
+    /// heartbeat yet. The latter may be fine, because this host may be the one that was offline.
     var absent: Set<String> = []
     /// For each host that fell silent together with many others, the time until which its assignments stay valid.
     var held: [String: MonotonicTime] = [:]
-    /// The silent hosts that have announced a reboot, and are still awaited.
+    /// The silent hosts that reserved workloads before shutting down, and whose `Limits.rebootDuration` hasn't passed.
     var rebooting: Set<String> = []
     /// The last time at which a host joined, left, died or came back.
     var changedAt = MonotonicTime(nanoseconds: 0)

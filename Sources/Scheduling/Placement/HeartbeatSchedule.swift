@@ -68,7 +68,7 @@ struct HeartbeatSchedule: Sendable {
 }
 
 extension HostPlacer {
-    /// The time at which `beat` must be called next.
+    /// The time at which `makeHeartbeatIfDue` must be called next.
     package var nextHeartbeatTime: MonotonicTime {
         let overdueAt: MonotonicTime? = knowledge.reportableHosts.filter { !watch.reported.contains($0) }
             .compactMap(knowledge.overdueTime).min()
@@ -81,7 +81,7 @@ extension HostPlacer {
         watch.sentAt + Limits.heartbeatSlack * knowledge.slowdown
     }
 
-    /// Sends the next heartbeats to all hosts, because their content has changed.
+    /// Schedules the next two heartbeats to go to all hosts, and brings the first one forward.
     package mutating func scheduleBroadcast(at now: MonotonicTime) {
         watch.broadcastsLeft = 2
         advanceHeartbeat(at: now)
@@ -138,7 +138,7 @@ extension HostPlacer {
         let own: String = hostStatus.host
         watch.reported.remove(host)
         knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
-        // Respond with two heartbeats, so that a request that arrives just after a heartbeat leaves no gap.
+        // Answer a request with two heartbeats. With only one, the requester could see a gap before its next request is answered.
         if requests.asked?.contains(own) != false,
             watch.owed.count < knowledge.hosts.count + Limits.askedHostsMaximum
         {
@@ -155,7 +155,7 @@ extension HostPlacer {
         }
     }
 
-    /// Sends an almost due heartbeat early, so that hosts align their heartbeats and each wakes once for all of them.
+    /// Makes an almost due heartbeat due now. Hosts thus align their heartbeats, and each host wakes only once to handle all of them.
     mutating func alignHeartbeat(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }
@@ -181,7 +181,7 @@ extension HostPlacer {
         }
     }
 
-    /// The minimum interval between statuses. Each is broadcast, so a large or slow domain batches changes.
+    /// The minimum interval between this host's status updates. Each update is broadcast, so a large or slow domain batches changes.
     package var minimumStatusInterval: MonotonicTime.Duration {
         guard isLargeDomain else { return .seconds(0) }
         return min(

@@ -5,7 +5,8 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Creates assignments for running instances that the host status lacks, because they were started before this placer.
+    /// Creates assignments for local instances that the host status lacks, such as those started before this placer. Then updates
+    /// the assignments from their instances' states.
     mutating func adopt(_ launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.Assignment(
@@ -86,8 +87,8 @@ extension HostPlacer {
         return nil
     }
 
-    /// Whether the new version should become ready on another host before the old one stops here. A host on
-    /// which the new version has failed also counts, so that the old version keeps running.
+    /// Returns whether another live host could start the new version before the old one stops here. A host on which the new
+    /// version has failed also counts, so that the old version keeps running.
     private func canUpdateOnAnotherHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
@@ -115,7 +116,8 @@ extension HostPlacer {
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
-        // Release a finished job on an ineligible host, because another host runs its next version, which must not also start here.
+        // Give up a finished job if this host is no longer eligible. Its next version will run on another host, and must not also
+        // start here.
         if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOver(slot, hostStatus.host) {
             return "this host is no longer eligible"
         }
@@ -126,7 +128,8 @@ extension HostPlacer {
         if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, hostStatus.host, slot) {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
-            // A different version must prove stable before this one stops.
+            // Keep this instance running while the other host's instance is starting, or is a different version that hasn't
+            // proved stable.
             if let other = self.assignment(of: slot, by: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
@@ -141,7 +144,8 @@ extension HostPlacer {
         return reasonToMoveFailing(slot, spec, launch, at: now)
     }
 
-    /// Returns a reason to stop an instance that fails here, if another host is eligible to run it, and otherwise nil.
+    /// Returns a reason to stop an instance that keeps failing or doesn't start here, so that another host can try. Returns nil
+    /// if the instance should stay, for example because no other host is eligible.
     private mutating func reasonToMoveFailing(
         _ slot: Slot, _ spec: PlacedSpec, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> String? {
@@ -214,8 +218,8 @@ extension HostPlacer {
         return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Returns whether host `one` wins a contested instance slot over `other`. A host that stays beats one that is handing over,
-    /// and then the lower epoch wins.
+    /// Returns whether host `one` wins a contested instance slot over `other`. A host that stays beats one that is handing over.
+    /// Next the lower epoch wins, and then the lower host rank.
     private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (

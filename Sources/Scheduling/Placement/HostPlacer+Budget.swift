@@ -25,10 +25,10 @@ extension HostPlacer {
             total: UInt64(slots.count))
     }
 
-    /// Whether this host may stop its instance now, for an update or a move.
+    /// Returns whether this host may stop its instance now, for an update or a move.
     ///
-    /// - Parameter isChange: whether the instance restarts in place. One instance may always do so, since a
-    ///   budget of zero would otherwise block updates if no other host can start a replacement.
+    /// - Parameter isChange: whether the instance restarts in place for an update. The budget then counts as at least one,
+    ///   because a budget of zero would block updates if no other host can start a replacement.
     mutating func mayDisrupt(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
     {
         guard let budget = budget(of: spec), isReady(slot, on: hostStatus.host) else {

@@ -18,7 +18,8 @@ extension HostPlacer {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
-        // mesh's own workloads, the port relays, don't wait their turn, because they have to follow their targets.
+        // mesh's own workloads (the port relays) are updated on all hosts at once, because they must keep up with the workloads
+        // that they forward to.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
         return spec.isForEachHost ? isNextHostToUpdate(slot, spec) : isNextInstanceToUpdate(slot, spec)
     }
@@ -57,8 +58,8 @@ extension HostPlacer {
         }
     }
 
-    /// Whether an update would replace a working instance with a version that has only ever failed. The
-    /// failure is remembered even after the host that reported it is gone.
+    /// Returns whether an update would replace a working instance with a version that has failed somewhere and proved stable
+    /// nowhere. The failure is remembered even after the host that reported it is gone.
     mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: PlacedSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in

@@ -20,7 +20,7 @@ extension HostPlacer {
                 decideCount(name, at: now)
             } else {
                 scalers[name] = nil
-                // Keep publishing the count until the coordinator has received it.
+                // Keep publishing this host's count until another live host publishes one.
                 if !isNewcomer, publishedCount(name, excludingSelf: true) != nil {
                     hostStatus.counts[name] = nil
                 }
@@ -31,7 +31,7 @@ extension HostPlacer {
 
     private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
-        // A runner that has just started continues with its existing instances.
+        // If no host publishes a count, as after a runner restart, start from the instances that this host already has.
         let found =
             hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
             ?? 0

@@ -9,8 +9,8 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Returns whether a dependency's condition is met. `byNewest` ignores outdated instances, as the `completed` condition
-    /// always does.
+    /// Returns whether a dependency's condition is met. Instances of older versions are ignored if `byNewest` is true, or if the
+    /// condition is `completed`.
     package func isMet(_ need: StartDependency, byNewest: Bool = false) -> Bool {
         guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
@@ -24,8 +24,8 @@ extension HostPlacer {
         }
     }
 
-    /// Whether a dependency allows a first start. An outdated instance is about to stop, so it counts only if
-    /// its update has failed.
+    /// Returns whether a dependency allows a workload's first start. An instance of the dependency's older version is about to
+    /// stop, so it counts only if the dependency's update has failed.
     func isMetForFirstStart(_ need: StartDependency) -> Bool {
         guard !isMet(need, byNewest: true) else { return true }
         guard isMet(need), let needed = specs[need.workload] else { return false }

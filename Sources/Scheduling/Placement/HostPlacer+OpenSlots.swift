@@ -59,7 +59,8 @@ extension HostPlacer {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // A workload bound to a home host starts only after all its previous hosts report that it has stopped.
+                // A workload bound to a home host starts only after each previous host has given up the slot, or is fenced off by
+                // the lease.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isFencedByLease(name, on: $0) }
@@ -76,8 +77,8 @@ extension HostPlacer {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Returns whether the instance slot has served before, and so needn't wait for dependencies that were lost with it. False
-    /// while an outdated instance still holds the slot.
+    /// Returns whether the slot's next instance replaces a lost one, and so needn't wait for its dependencies. That is so if the
+    /// slot has served before and no instance of an older version still holds it.
     private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
             && !holders(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
@@ -178,9 +179,9 @@ extension HostPlacer {
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
-    /// Returns the epoch for a local assignment, which also exceeds those from before a restart. An isolated
-    /// host can't know who took the slot over, so it uses its start time and thereby yields to that host and
-    /// to hosts that started earlier.
+    /// Returns the epoch for a new local assignment, which also exceeds this host's epochs from before a restart. A host that has
+    /// received no heartbeats can't know whether another took the slot over. It uses its start time as the epoch, so that it
+    /// loses any conflict with such a host, or with an isolated host that started earlier.
     private func localAssignmentEpoch(of slot: Slot) -> UInt64 {
         max(
             nextEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
@@ -195,8 +196,9 @@ extension HostPlacer {
         }
     }
 
-    /// Chooses the host with the fewest of the workload's instances, then the lowest load. Hosts under
-    /// pressure come last.
+    /// Chooses an eligible host with room for the slot, or returns nil. Hosts under resource pressure come last. This host is
+    /// preferred if `prefersThisHost`, and next a host that has the stopped instance. Ties go to the fewest instances of the
+    /// workload, and then the lowest load.
     func chooseHost(
         _ slot: Slot, _ spec: PlacedSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {

@@ -18,7 +18,8 @@ extension HostPlacer {
         guard due <= now else { return scheduleDecision(at: due) }
         nextEvictionAt = now + Limits.rebalanceInterval
         scheduleDecision(at: now + Limits.rebalanceInterval)
-        // Evict the largest memory reservation first, and replicated instances before single ones.
+        // Evict the instance with the largest memory reservation. Break ties in favour of evicting from the workload with more
+        // instances.
         let movable = hostStatus.assignments.compactMap {
             slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,

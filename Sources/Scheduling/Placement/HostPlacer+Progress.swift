@@ -57,8 +57,8 @@ package struct RolloutProgress: Sendable {
 }
 
 extension HostPlacer {
-    /// Returns the rollout progress. In domain scope, an instance counts once it is ready, and is retried on
-    /// several hosts. In host scope, it counts once it runs, and its first exit is a failure.
+    /// Returns the rollout progress. In domain scope, an instance counts once it is ready, and one that exits is retried on other
+    /// hosts. In host scope, an instance counts once it runs, and its first exit is a failure.
     ///
     /// - Parameters:
     ///   - isChange: whether at least one instance must have proved stable.
@@ -116,7 +116,8 @@ extension HostPlacer {
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.hasProvedStable }
     }
 
-    /// Returns whether the program stays up: false after a failure, and nil if it started too recently to know.
+    /// Returns false if the workload has just failed, and nil if it started too recently to know. Returns true otherwise,
+    /// including when nothing is starting or the workload is waiting.
     package func staysUp(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
         let progress: RolloutProgress = progress(of: name, in: scope)
         guard let spec = specs[name], !hasProvedNewestVersion(name), progress.former.isEmpty,

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Whether a host is eligible according to its status. Each host checks its own capacity.
+    /// Returns whether a host's status allows it to run the workload. Capacity isn't checked here.
     func isEligible(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
         guard let host, !facts.earlier.isUnaware(host.host, of: spec.workload) else { return false }
         return obstacle(host, spec) == nil && host.refusals[spec.workload]?.version != spec.version
@@ -20,8 +20,8 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
-        // A volume's home host accepts the instance even if it has lost the volume, so that the check before the start can block
-        // it, report the recovery options and release the lease.
+        // Accept the volume's home host even if it has lost the volume. The volume check before the start then blocks the
+        // instance, reports the recovery options and releases the lease.
         guard !spec.checksVolumesBeforeStart(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {

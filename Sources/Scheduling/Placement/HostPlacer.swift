@@ -37,14 +37,14 @@ package struct HostPlacer: Sendable {
         package var details = HostStatus.Details()
         /// Whether the host has just connected. It reports its status, but makes no decisions yet.
         package var isNewcomer = false
-        /// The reason why the host can't run each of certain workloads, regardless of capacity.
+        /// For each workload that this host can't run regardless of capacity, the reason.
         package var obstacles: [WorkloadName: String] = [:]
         /// Dependencies satisfied by workloads that this placer doesn't manage.
         package var metNeeds: Set<StartDependency> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
-        /// Workloads whose local instances write to named or anonymous volumes. Updates and pressure never
-        /// move them.
+        /// Workloads whose local instances write to named or anonymous volumes. Updates and resource pressure don't move them to
+        /// other hosts.
         package var volumeWriters: Set<WorkloadName> = []
         /// Workloads whose current order asks for a restart on the same host.
         package var restartsInPlace: Set<WorkloadName> = []
@@ -86,7 +86,7 @@ package struct HostPlacer: Sendable {
         }
     }
 
-    /// An instruction to the runner to start or stop an instance. It is repeated until the runner's reports show that it was performed.
+    /// An instruction to the runner to start or stop an instance. `decide` repeats it until the runner reports that it was performed.
     package enum RunnerInstruction: Hashable, Sendable {
         /// Run the slot with this version of its spec, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
@@ -141,13 +141,13 @@ package struct HostPlacer: Sendable {
     /// When this host may next evict an instance, or nil if it isn't under pressure.
     var nextEvictionAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
-    /// When this host was last known to have missed the others' statuses.
+    /// The last time at which this host was disconnected or suspended, and so may have missed other hosts' statuses.
     private var lastDisconnectedAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` must run again if no update arrives first. A heartbeat may postpone it.
     package var nextDeadline: MonotonicTime? { .earlier(wakesAt, knowledge.nextLivenessDeadline) }
 
-    /// - Parameter begun: the wall-clock start time, in milliseconds.
+    /// Creates the placer of `host`. `begun` is the runner's wall-clock start time, in milliseconds.
     package init(host: String, begun: UInt64) {
         hostStatus = HostStatus(host: host, begun: begun)
         watch = HeartbeatSchedule(number: begun)
@@ -163,7 +163,7 @@ package struct HostPlacer: Sendable {
         if isNew { appliedHere.insert(spec.workload) }
     }
 
-    /// Hands a workload over to another placer without stopping its instances.
+    /// Forgets a workload and its assignments without stopping its instances, so that another placer can take them over.
     package mutating func releaseWorkload(_ name: WorkloadName) {
         knowledge.removeSpec(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
@@ -205,14 +205,16 @@ package struct HostPlacer: Sendable {
         knowledge.removeHost(host, before: time)
     }
 
-    /// Advances this host's start time past `time`, because other hosts ignore its runs up to that time.
+    /// Advances this host's start time past `time`. After removing a host, other hosts ignore its statuses with a start time up
+    /// to `time`.
     package mutating func advanceStartTime(after time: UInt64) {
         hostStatus.begun = max(hostStatus.begun, time + 1)
     }
 
-    /// Returns the known start time of `host` if it is later than `run`, in which case this host ignores the statuses of `run`.
+    /// Returns the recorded start time of `host` if it is later than `run`, and otherwise nil. This host then ignores statuses
+    /// that have the start time `run`.
     ///
-    /// That happens if the other host's clock was set back, and it has lost the status that would have revealed this.
+    /// This happens if the other host's clock was set back, and that host has lost its own last status.
     package func laterRun(of host: String, than run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
@@ -232,7 +234,7 @@ package struct HostPlacer: Sendable {
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
-        // If this host's own status from before its clock was set back is newer, advance the start time past it.
+        // A status from this host's previous runner looks newer if the clock was set back. Advance the start time past it.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
@@ -273,7 +275,7 @@ package struct HostPlacer: Sendable {
         host == hostStatus.host || knowledge.isAlive(host, at: now)
     }
 
-    /// Returns the minimum time that a dead host has been silent, or nil for any other host.
+    /// Returns how long a host that is presumed dead has been silent, at least. Returns nil for a live or unknown host.
     package func silence(of host: String, at now: MonotonicTime) -> MonotonicTime.Duration? {
         isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
     }
@@ -289,8 +291,7 @@ package struct HostPlacer: Sendable {
 
     // MARK: Decisions
 
-    /// Detects that this host was suspended, and then gives the others a grace period. Called on every
-    /// heartbeat, including this host's.
+    /// Detects from a long gap between calls that this host was suspended, and then restarts the other hosts' silence timers.
     package mutating func detectSuspension(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > Limits.placerSleepDuration {
             knowledge.resetSilenceTimers(at: now)
@@ -367,7 +368,7 @@ extension Limits {
     package static let reservationLingerDuration = MonotonicTime.Duration.seconds(1)
     /// How long a duplicate instance keeps running after the winning instance is ready.
     package static let duplicateGracePeriod = MonotonicTime.Duration.seconds(1)
-    /// How long an assigned instance may remain unstarted before this host gives it up.
+    /// How long an assigned instance may remain unstarted before this host gives it up, if another host is eligible.
     package static let unstartedDuration = MonotonicTime.Duration.seconds(10)
     /// How long a workload that failed here isn't retried here, if other hosts can run it.
     package static let failureBackoffDuration = MonotonicTime.Duration.seconds(300)

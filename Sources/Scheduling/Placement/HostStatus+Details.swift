@@ -1,5 +1,5 @@
-// The details of a host status, for display and for `mesh`, which uses them to locate data. Other hosts use the host's resource
-// pressure, its keys and its volume copies: no host starts with an empty volume while a copy of it exists.
+// The details of a host status. Most are for display, and for `mesh` to locate data. Other hosts use the resource pressure, the
+// keys and the volume copies. For example, no host starts with an empty volume while a copy of it exists.
 
 import Identity
 import Primitives
@@ -38,14 +38,15 @@ extension HostStatus {
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
         package var ports: [GatewayPort]?
-        /// The workloads whose own files appear to hold data, listed while the host shuts down and just after it boots. Other
-        /// hosts don't take them over for `Limits.rebootDuration`.
+        /// The workloads that this host reserves across a reboot, because their own files appear to hold data. The list is set
+        /// while the host shuts down and just after it boots. Other hosts don't take these workloads over for
+        /// `Limits.rebootDuration`.
         package var returning: Set<WorkloadName> = []
         /// The host's feature level, which tells other hosts what behaviour they may rely on. 0 up to release 0.3.0.
         package var generation: UInt64 = 0
 
         /// The feature level from which a host counts majorities among the invited hosts, reports whether a program reads its
-        /// input, and supports the groups of projects.
+        /// standard input, and supports project groups.
         package static let projectsGeneration: UInt64 = 1
         /// The feature level from which a host runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2

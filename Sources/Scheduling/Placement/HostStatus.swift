@@ -102,8 +102,8 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     package var host: String
-    /// The wall clock time at which the host's runner started, and how often the status has changed since. Together they order a
-    /// host's statuses.
+    /// `begun` is the wall clock time at which the host's runner started, and `number` counts the status changes since. Together
+    /// they order a host's statuses.
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = SchedulingStatus.open

@@ -14,7 +14,7 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let healthy = InstanceFlags(rawValue: 2)
     /// The instance's last run ended with exit code 0.
     package static let succeeded = InstanceFlags(rawValue: 4)
-    /// The instance runs its current spec, and didn't exit immediately.
+    /// The instance runs its current spec, and didn't exit immediately after starting.
     package static let settled = InstanceFlags(rawValue: 8)
     /// The instance has exited unexpectedly.
     package static let ended = InstanceFlags(rawValue: 16)

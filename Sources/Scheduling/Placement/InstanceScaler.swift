@@ -75,7 +75,8 @@ package struct InstanceScaler: Sendable {
         let before = range.clamped(count)
         count = before
         if wanted > before, let duration = range.upAfter {
-            // A step at most doubles the count or adds four, because a larger step would reveal nothing more about the demand.
+            // Limit one step to doubling the count or adding four, whichever is more. Overloaded instances don't show how high
+            // the demand is.
             count = min(max(before, recent(duration).min() ?? before), max(before * 2, before + 4))
         } else if wanted < before, let duration = range.downAfter {
             count = min(before, recent(duration).max() ?? before)

@@ -12,8 +12,8 @@ package struct InstanceStatus: Hashable, Sendable {
     /// When the current state began or, for a waiting instance, when it starts next, by its host's clock.
     private var time: WallTime
 
-    /// - Parameter former: the previous status, whose time is reused if the state is unchanged, because the wall and monotonic
-    ///   clocks never agree to the millisecond.
+    /// Creates the status of an instance. If `former`, the previous status, has the same state and nearly the same time, that
+    /// time is reused. Otherwise jitter between the wall and monotonic clocks would change the status each time.
     package init(_ kept: ManagedWorkload, at now: WallTime, after former: InstanceStatus?) {
         row = ManagedWorkload(
             workload: kept.workload, source: "", state: kept.state, process: 0, duration: .seconds(0),

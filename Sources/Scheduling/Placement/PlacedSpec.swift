@@ -44,8 +44,8 @@ package struct PlacedSpec: Hashable, Sendable {
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
-    /// Returns whether `host` is the workload's home host and has, or had, its volumes. No other host can run the workload then,
-    /// so this one does even if it is cordoned or drained.
+    /// Returns whether `host` is the workload's home host and has, or had, any of its volumes. Such a host runs the workload even
+    /// if it is cordoned or drained, because no other host can.
     func hasData(on host: HostStatus) -> Bool {
         placement.home == host.host
             && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }

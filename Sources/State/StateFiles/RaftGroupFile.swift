@@ -43,7 +43,8 @@ package enum RaftGroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // Become the founder if there is none or its directory was deleted, because any group that it began is lost too.
+            // Become the founder if there is none, or if the founder's directory was deleted. Any group created in that directory
+            // is gone too.
             guard founder == nobody || !replicaExists(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }

@@ -6,9 +6,10 @@ extension StateDirectory {
 
     /// Returns the name by which other replicas know this one: 16 random bytes, generated on the first call.
     ///
-    /// The file stores its own inode number after the name (8 bytes, big-endian). A copied or restored directory has a different
-    /// inode, and so gets a new name, as does a directory whose name file is missing or truncated. Its log then counts as another
-    /// replica's. With the same name, the two would write different changes under the same number.
+    /// The name file stores its own inode number after the name (8 bytes, big-endian). A copied or restored directory has a
+    /// different inode, and so gets a new name. So does a directory whose name file is missing or truncated. The existing log
+    /// then counts as another replica's. Otherwise the copy and the original would write different changes under the same change
+    /// ID.
     package func replicaName() throws(DiskFailure) -> [UInt8] {
         let count = StateDirectory.nameBytes + 8
         if case .bytes(let bytes) = try perform(.read(file: StateDirectory.nameFile, offset: 0, count: count)),

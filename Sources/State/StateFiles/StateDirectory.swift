@@ -18,7 +18,7 @@ package final class StateDirectory {
     private static let lockName = "lock"
     private static let openMaximum = 4
 
-    /// Creates the directory and its parents if they are missing.
+    /// Opens and locks the directory, creating it and its parents if they are missing.
     package init(path: String) throws(StateDirectoryError) {
         self.path = path
         try StateDirectory.createDirectories(path)
@@ -215,8 +215,8 @@ package final class StateDirectory {
         try check(isDone, "pwrite", file)
     }
 
-    /// Allocates `size` bytes for a file. On failure, releases the partial allocation, because a snapshot, which frees more, may
-    /// need that space.
+    /// Allocates `size` bytes for a file. On failure, releases the partial allocation, so that the space remains available for a
+    /// snapshot.
     private func preallocate(_ file: String, _ size: Int) throws(DiskFailure) {
         let descriptor = try descriptor(of: file, makes: true)
         var status = stat()

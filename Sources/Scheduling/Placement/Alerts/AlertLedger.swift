@@ -18,7 +18,8 @@ package struct Incident: Hashable, Sendable {
     package let trouble: AlertCondition
     package let since: WallTime
     package var end: WallTime?
-    /// For a lost host that no majority has confirmed, the start time of that host's runner. Otherwise nil.
+    /// If the incident is about a lost host and was opened without a majority of hosts, the start time of that host's runner.
+    /// Otherwise nil.
     package var suspectedRunnerStart: UInt64?
     /// The number of messages delivered, by receiver ID: 1 after the opening message, 2 after the closing one.
     var told: [String: UInt64] = [:]
@@ -112,7 +113,8 @@ package struct AlertLedger: Hashable, Sendable {
 
     // MARK: Incidents
 
-    /// Takes over the duties of lost managers if this host is next in line, and opens and closes incidents if that is this host's duty.
+    /// Updates the duties and the incidents. If this host is the first live manager by name, it takes over the duties of lost
+    /// managers. If this host has the review duty, it opens and closes incidents.
     package mutating func updateIncidents(_ view: View, for receivers: [AlertReceiver], at now: WallTime) {
         let names = [AlertLedger.reviewDuty] + receivers.map(\.id)
         for name in names where view.managers.first == view.host {
@@ -155,7 +157,8 @@ package struct AlertLedger: Hashable, Sendable {
 
     // MARK: Messages
 
-    /// Returns the next message for this host to send to `receiver`, or nil if there is none or another host is responsible.
+    /// Returns the next message for this host to send to `receiver`. Returns nil if no message is ready, or if another host sends
+    /// to that receiver.
     package func nextMessage(for receiver: AlertReceiver, _ view: View) -> AlertMessage? {
         guard duties[receiver.id]?.host == view.host else { return nil }
         let incident = incidents.first { incident in

@@ -57,7 +57,8 @@ package enum DeliveryFailure: Int32, Error, Sendable {
     }
 
     /// Decodes a delivery's exit code into the failure and the delay before the next attempt. An unreachable server is retried
-    /// often, because that costs it nothing. Rejections back off, because they persist, and servers ban hosts that repeat them.
+    /// within five seconds, because attempts put no load on it. Rejections back off exponentially, because they tend to persist
+    /// and servers ban hosts that repeat them.
     ///
     /// - Parameter failures: the number of consecutive failures, including this one.
     package static func decode(exitCode: Int32, failures: UInt64) -> (

@@ -98,7 +98,7 @@ package struct AlertSettings: Hashable, Sendable {
 }
 
 extension AlertCondition {
-    /// The workload that this problem concerns, or nil if it concerns a host or a certificate.
+    /// The workload that this problem concerns, or nil if `name` isn't of the form `NAMESPACE/NAME`.
     package var workload: WorkloadName? {
         let parts = name.split(separator: "/").map(String.init)
         return parts.count == 2 ? try? WorkloadName(namespace: parts[0], name: parts[1]) : nil

@@ -42,7 +42,6 @@ package struct AlertStatus: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// The file in which the agent that serves the sites reports problems with their certificates to the runner, as a list of
-    /// `AlertCondition`.
+    /// The file in which the agent reports problems with sites and their certificates to the runner, as a list of `AlertCondition`.
     package var siteTroublesFile: String { alertsDirectory + "/sites" }
 }

@@ -42,7 +42,7 @@ package struct ManagerRecord: Hashable, Sendable {
             body.encoded(), context: .managerRecord, signedBy: manager.key)
     }
 
-    /// Decodes and verifies a record. Returns nil unless a manager has signed it.
+    /// Decodes and verifies a record. Returns nil if it is malformed, or isn't signed by a trusted manager.
     package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
         guard let (body, certificate) = trust.verifiedRecord(bytes, context: .managerRecord, at: now),
             certificate.isManagerCertificate,

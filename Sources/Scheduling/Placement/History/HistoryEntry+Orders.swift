@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 extension HistoryEntry {
-    /// Returns nil if the order changes nothing, for example because it was only signed again.
+    /// Creates the entry for `order`. Returns nil if the order changes nothing, for example because it was only signed again.
     ///
     /// - Parameter command: the command that issued the order, such as `mesh apply`.
     package init?(

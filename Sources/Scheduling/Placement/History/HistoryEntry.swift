@@ -47,8 +47,8 @@ package struct HistoryEntry: Hashable, Sendable {
 
     package var identity: Identity { Identity(first: first, name: name) }
 
-    /// Returns whether this entry repeats `other`. The output is ignored except for refusals, because it often contains a time or
-    /// a process ID.
+    /// Returns whether this entry repeats `other`. The output is compared only for refusals, because other output often contains
+    /// a time or a process ID.
     func repeats(_ other: HistoryEntry) -> Bool {
         (kind, name, instance, text) == (other.kind, other.name, other.instance, other.text)
             && (kind != Kind.refusal.rawValue || output == other.output)
@@ -83,7 +83,7 @@ extension HistoryEntry {
 }
 
 extension WallTime {
-    /// Decodes a time in a history entry or an alert. Its upper limit is lower than `millisecondsMaximum`.
+    /// Decodes a time in a history entry or an alert. Returns nil unless the time is below 2^47 milliseconds.
     init?(_ item: CBOR?) {
         guard let time = item?.asWallTime, time.milliseconds < 1 << 47 else { return nil }
         self = time

@@ -19,8 +19,8 @@ package struct Journal: Sendable {
     private var current: Int
     private var lastTime: WallTime?
 
-    /// - Parameter seed: selects the first page, so that a reinstalled host is unlikely to overwrite a page from its previous
-    ///   installation.
+    /// Creates a journal from stored pages. If there are none, `seed` selects the first page, so that a reinstalled host is
+    /// unlikely to overwrite a page from its previous installation.
     package init(_ pages: [Int: [HistoryEntry]] = [:], seed: UInt64 = 0) {
         self.pages = pages.filter { (0..<Limits.historyPagesMaximum).contains($0.key) }
         sizes = self.pages.mapValues { $0.reduce(0) { $0 + Journal.size(of: $1) } }
@@ -29,7 +29,8 @@ package struct Journal: Sendable {
 
     package mutating func add(_ new: HistoryEntry) {
         var entry = new
-        // Advance the time so that events within one millisecond stay in order. A clock set back by a second or more is accepted.
+        // Keep entries in order: if this one isn't later than the previous one, advance its time. A clock set back by a second or
+        // more is accepted as it is.
         if let lastTime, entry.time <= lastTime, lastTime < entry.time + .seconds(1) {
             entry.time = lastTime + .milliseconds(1)
             entry.first = entry.time
@@ -67,8 +68,8 @@ package struct Journal: Sendable {
 
     // MARK: Repetitions
 
-    /// Returns the page and entry in which to count a repeated event: the last of three like it, with short gaps and no config
-    /// change in between.
+    /// Returns the existing entry, and its page number, in which to count `entry` as a repetition. That is the newest of three
+    /// equal entries with short gaps and no config change between them. Returns nil if there are no such entries.
     private func entryRepeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []

@@ -4,7 +4,7 @@ import Identity
 import Workloads
 
 package struct SpecDifference: Hashable, Sendable {
-    /// The changes that need a restart of the program.
+    /// The names of the changes that need a restart of the program.
     package private(set) var fixed: [String]
     /// The names of the changed config keys, and of the other changes that don't need a restart.
     package private(set) var names: [String]
@@ -24,11 +24,12 @@ package struct SpecDifference: Hashable, Sendable {
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.requiresRestart).map(\.name)
-        // A change of `names` needs a restart, because hosts of earlier releases read it only at startup.
+        // A change of the workload's own `names` entries needs a restart, because hosts of earlier releases read them only at startup.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
-        // Skip this for a service deployed by an earlier release, which gets its input at its next start.
+        // Compare the standard input setting only if the old spec has a compose origin. A service deployed by an earlier release
+        // has none, and gets the setting at its next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.userEnvironment != spec.userEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }

@@ -47,7 +47,7 @@ package struct Lease: Sendable {
     private var steppedAt: MonotonicTime
     /// The time of the last grant to the holder of `record.promise`, or nil once that host has released the lease.
     private var grantedAt: MonotonicTime?
-    /// The time of the last request from a working holder, or from which this host could have received one.
+    /// The time from which the holder's silence is measured: its last regular request, or when this host became able to receive one.
     private var quietSince: MonotonicTime
     /// The send time of the last request that each voter has granted, for the current term and voters.
     private var grants: [String: MonotonicTime] = [:]
@@ -55,7 +55,7 @@ package struct Lease: Sendable {
     /// The time by which this host's programs must have exited unless the lease is renewed, or nil if it holds no lease.
     package private(set) var deadline: MonotonicTime?
 
-    /// - Parameter run: a number that differs for each start of the host's runner.
+    /// Restores a lease from its record. `run` must differ for each start of the host's runner.
     package init(_ record: LeaseRecord, host: String, run: UInt64, at now: MonotonicTime) {
         self.record = record
         self.host = host
@@ -86,7 +86,7 @@ package struct Lease: Sendable {
     package mutating func advance(_ facts: HostConditions, at now: MonotonicTime) -> [LeaseMessage] {
         updateTerm(facts, at: now)
         var requests: [LeaseMessage] = []
-        // Loop, because a host that is a majority by itself completes several rounds in one call.
+        // Loop, because a sole voter grants its own request at once, and a resulting change of voters makes another request due.
         while isDesignatedHolder, requestsAt <= now {
             let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
@@ -198,9 +198,9 @@ package struct Lease: Sendable {
         requestsAt = now
     }
 
-    /// Returns the voters after the next step towards three or five responsive voters. With fewer than three hosts the home host
-    /// votes alone, because with two voters the absence of either would stop the service. It also votes alone rather than depend
-    /// on a witness.
+    /// Returns the voters after the next step towards three or five responsive voters. With fewer than three hosts, the home host
+    /// votes alone, because with two voters the absence of either would stop the service. The home host also votes alone if the
+    /// only other live hosts are witnesses.
     ///
     /// - Parameter granting: the voters that have granted the last confirmed request.
     private func nextVoters(_ facts: HostConditions, granting: Set<String>) -> [String] {
@@ -220,16 +220,16 @@ package struct Lease: Sendable {
         }
 
         let missing: String? = wanted.first { !present.contains($0) }
-        // Add a voter only if the granting voters remain a majority, except for a sole voter, which can't gain a second without
-        // depending on it.
+        // Add a voter only if the granting voters remain a majority. A sole voter is exempt, because one of two voters is never a
+        // majority.
         if let missing, present.count == 1 || keepsMajority(present + [missing]) {
             return (present + [missing]).sorted()
         }
         // Remove unresponsive voters first. A responsive voter stays until its replacement has joined.
         let removable: [String] = missing == nil ? runners + witnesses + silent : silent
         let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
-        // A partitioned holder must not remove a voter on the basis of grants from before the partition, because that voter may
-        // confirm a takeover.
+        // Remove no voter while an unresponsive voter's grant still counts. This host may be partitioned, and the removed voter
+        // could then confirm a takeover.
         guard let surplus, !silent.contains(where: granting.contains) else { return present }
         let remaining: [String] = present.filter { $0 != surplus }
         return keepsMajority(remaining) ? remaining : present
@@ -243,10 +243,10 @@ extension LeaseVoters {
         return left.isEmpty ? [holder] : left
     }
 
-    /// Returns the number of votes that a lease needs: a majority of all voters, or all that aren't declared powered off if those
-    /// are fewer.
+    /// Returns the number of votes that a lease needs: a majority of all voters, or all voters that aren't declared powered off
+    /// if those are fewer.
     ///
-    /// A majority of only the remaining voters could exclude the last one that knows of a later term.
+    /// A majority of only the remaining voters wouldn't be safe, because it could omit the only voter that knows of a later term.
     func quorum(without off: Set<String>) -> Int {
         max(1, min(hosts.count / 2 + 1, hosts.count { !off.contains($0) }))
     }

@@ -25,6 +25,8 @@ package struct LeaseView: Sendable {
     /// The highest epoch that any of the hosts has voted for.
     package let epoch: UInt64
 
+    /// Derives the lease's state.
+    ///
     /// - Parameters:
     ///   - term: the term according to the deployment order.
     ///   - living: the status of the lease on each responding host.

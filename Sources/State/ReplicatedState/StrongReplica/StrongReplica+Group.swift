@@ -42,7 +42,7 @@ struct GroupHello: Hashable {
     var incarnation: UInt64
     /// The receiver's latest incarnation that the sender knows of, or 0.
     var known: UInt64
-    /// Whether the sender was started beside existing replicas, as a tool is, and so may run only briefly.
+    /// Whether the sender was started beside running replicas, for example by a short-lived command, and so may exit soon.
     var isGuest = false
     /// Whether the sender is a witness, which votes but stores no data.
     var isWitness = false
@@ -191,7 +191,7 @@ extension StrongReplica {
         for peer in peers { sendHello(peer.instance) }
     }
 
-    /// Records which events the peers need and which features they lack. Called before the leader executes a request.
+    /// Records which keyspace events the peers publish, and whether any replica runs release 0.1.0.
     mutating func updatePeerRequirements() {
         var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
@@ -213,7 +213,7 @@ extension StrongReplica {
         facts.refused += 1
     }
 
-    /// On the leader, adds connected replicas of this group that aren't members yet as learners.
+    /// On the leader, updates the witness, or else adds the connected replicas that aren't members yet as learners.
     mutating func addNewLearners(at now: Now) {
         guard let core, core.isLeader else { return }
         if chooseWitness(core.members, at: now) { return }
@@ -239,10 +239,10 @@ extension StrongReplica {
 }
 
 extension Limits {
-    /// The delay before a replica that was started beside existing ones, as tools are, may become a voter.
+    /// The delay before a possibly short-lived replica (`GroupHello.isGuest`) may become a voter.
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
     /// The maximum size of the entries in one Raft message, and of a snapshot chunk.
     static let groupBatchBytes = 256 << 10
-    /// The delay of entries to followers that the quorum doesn't need: about a few syncs on a fast disk.
+    /// How long the leader delays entries to followers that the quorum doesn't need. This is the time of a few syncs on a fast disk.
     static let groupDeferralDelay = MonotonicTime.Duration.milliseconds(3)
 }

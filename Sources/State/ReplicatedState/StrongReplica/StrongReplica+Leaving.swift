@@ -41,7 +41,8 @@ extension StrongReplica {
         releaseDepartingReplicas(at: now)
     }
 
-    /// Lets the departing replicas exit, after changing the membership if the rest would otherwise lack a quorum.
+    /// On the leader, lets departing replicas exit. First removes departing learners, and also departing voters if the remaining
+    /// voters would otherwise lack a quorum.
     mutating func releaseDepartingReplicas(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {

@@ -49,7 +49,7 @@ extension StrongReplica {
         }
     }
 
-    /// Takes over as leader, and applies the whole log, committed or not, because the leader runs requests on that state.
+    /// Takes over as leader and applies the whole log, including uncommitted entries, because new requests must see their changes.
     private mutating func becomeLeader(_ term: UInt64, at now: Now) {
         waiting = []
         facts.leader = core?.id
@@ -148,8 +148,8 @@ extension StrongReplica {
 
     // MARK: Snapshots
 
-    /// Creates the requested snapshots once the keyspace holds exactly the committed state, and then runs the requests that
-    /// waited. Returns whether it did so.
+    /// Creates the requested snapshots, and then runs the requests that waited for them. Returns false if nothing is pending, or
+    /// if the keyspace doesn't hold exactly the committed state yet.
     mutating func makeSnapshots(at now: Now) -> Bool {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false
@@ -175,8 +175,8 @@ extension StrongReplica {
 
     // MARK: Reloading a diverged keyspace
 
-    /// Returns whether the log may be reloaded now. A leader that has rejected a request after running it first commits the
-    /// rejection and transfers the leadership, so that the group doesn't wait for the reload.
+    /// Returns whether the log may be reloaded now. A leader first waits for its entries to commit and then transfers the
+    /// leadership, so that the group stays available during the reload.
     mutating func prepareForReload(at now: Now) -> Bool {
         guard let core, core.isLeader else { return true }
         guard core.commitIndex == core.lastPosition.index else { return false }
@@ -185,7 +185,7 @@ extension StrongReplica {
         return self.core?.isTransferringLeadership != true
     }
 
-    /// Closes the log in order to reload the keyspace from it. Messages from peers are ignored meanwhile.
+    /// Closes the log in order to reload the keyspace from it. Meanwhile, all messages from peers except hellos are ignored.
     mutating func beginReload(at now: Now) {
         phase = .reopening
         withdrawKeepalive()

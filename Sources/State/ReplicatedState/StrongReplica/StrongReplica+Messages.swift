@@ -9,7 +9,7 @@
 import Primitives
 
 extension StrongReplica {
-    /// The kinds of message, as given by the first byte. 2 is `StateReplica.Message.published`.
+    /// The kinds of message, as given by the first byte. Kind 2 is `StateReplica.MessageKind.published`.
     enum MessageKind {
         static let hello: UInt8 = 3
         /// A batch or part of Raft messages: one byte that is 1 if more follows and otherwise 0, the group's time (8 bytes), and
@@ -17,8 +17,8 @@ extension StrongReplica {
         static let part: UInt8 = 4
         /// From a follower, a notice that it is about to exit. From the leader, the reply that it may do so.
         static let leaving: UInt8 = 5
-        /// A piece of a large Raft message: flags (1: more follows, 2: first); its offset in the lane, in 8 bytes; the piece.
-        /// Sent only to peers that accept pieces.
+        /// A piece of a large Raft message: a flags byte (1: more follows, 2: first), the piece's offset in the stream of all
+        /// pieces (8 bytes), and the data. Sent only to peers that accept pieces.
         static let piece: UInt8 = 6
         /// An acknowledgement of all pieces up to an offset (8 bytes).
         static let taken: UInt8 = 7
@@ -120,7 +120,7 @@ extension StrongReplica {
             if case .unknown = error {
                 "cannot parse a message from replica \(node.text): \(error); update mesh"
             } else {
-                // The rest of the message was lost with a broken session.
+                // Assume that the rest of the message was lost when a session broke.
                 "incomplete message from replica \(node.text), requesting it again: \(error)"
             }
         effects.append(.log(.error, text))

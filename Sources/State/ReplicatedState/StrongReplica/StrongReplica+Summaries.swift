@@ -30,8 +30,8 @@ extension StrongReplica {
         }
     }
 
-    /// Returns whether a message must be withheld because its receiver may be unable to decode its entries. If so, the log is
-    /// compacted past them once a snapshot allows it, so that the receiver is sent a snapshot.
+    /// Returns whether a message must be withheld because its receiver may be unable to decode the entries. If so, requests a
+    /// snapshot or compacts the log past those entries, so that the receiver is sent the snapshot instead.
     mutating func withholdIfUnreadable(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),

@@ -12,9 +12,9 @@
 //   immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once that entry is
 //   committed. Reads run locally, after the leader has confirmed a read index.
 //
-//   **There is only one keyspace.** `position` is the last entry applied to it. On a follower that entry is committed; the leader
-//   is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have run
-//   requests that the others never receive. If its log is truncated below `position`, the keyspace is reloaded from disk
+//   **There is only one keyspace.** `appliedIndex` is the last entry applied to it. On a follower that entry is committed; the
+//   leader is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have
+//   run requests that the others never receive. If its log is truncated below `appliedIndex`, the keyspace is reloaded from disk
 //   (`beginReload`), and the replica is silent meanwhile.
 //
 //   **Snapshots**, for the local disk and for other replicas, hold only committed state. So a leader briefly delays requests
@@ -112,22 +112,22 @@ package struct StrongReplica {
     var hasDiverged = false
     /// Whether a leadership transfer was already requested in preparation for reloading the log.
     var isReplaced = false
-    /// Whether the old log has closed, and the number of outstanding disk jobs of any log.
+    /// `isClosed` is true once the log has closed for a reload. `jobs` counts the outstanding disk jobs of the old and the new log.
     var isClosed = false
     var jobs = 0
     /// Raft records and reads that were deferred while the log was being reloaded.
     var lateRecords: [RaftRecord] = []
     var lateReads: [UInt64] = []
-    /// The group's problem as last reported to the owner, a suspected problem and when it began, and the problem last shown to
-    /// the user.
+    /// `trouble` is the group's last reported problem. `suspicion` is the latest diagnosis, first seen at `suspectedAt`.
+    /// `toldTrouble` is the kind of problem last shown to the user.
     var trouble: RaftGroupProblem?
     var suspicion: RaftGroupProblem?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
     var toldTrouble: RaftGroupProblem.Kind?
     var nextCheck = MonotonicTime(nanoseconds: 0)
-    /// Whether the disk was rolled back to before messages that this replica has sent.
+    /// Whether this replica's disk was rolled back, so that peers have seen a later incarnation than the disk records.
     var isOutdated = false
-    /// The keepalive last given to the owner for when this replica's thread is busy, and the values that it was built from.
+    /// The keepalive that another thread sends while this replica's thread is busy. The next two properties show when to rebuild it.
     var pulse: GroupKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
