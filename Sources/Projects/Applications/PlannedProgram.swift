@@ -38,7 +38,8 @@ package struct PlannedProgram: Hashable, Sendable {
             self.line = line
         }
 
-        /// Returns the default settings that let programs that shared a host still reach each other, omitting keys that `others` sets.
+        /// Returns default settings that let programs reach each other as they could on a shared host. Omits the keys that
+        /// `others` sets.
         static func permissiveDefaults(beside others: [Setting]) -> [Setting] {
             [("serves", "any"), ("accepts", "*")].filter { setting in !others.contains { $0.key == setting.0 }
             }

@@ -1,4 +1,4 @@
-// A value in a compose file, with its source location. The YAML parsers create these values; this file doesn't depend on YAML.
+// A value in a compose file, with its source location. The YAML parsers create these values, so this file doesn't depend on YAML.
 
 import Primitives
 import Workloads
@@ -169,12 +169,13 @@ package final class ComposeValue: Sendable {
         throw note("\"\(name.prefix(80)):\" starts a mapping in a list of strings", fix: fix)
     }
 
-    /// Returns whether a `ports` or `volumes` item is a mistyped `8080: 80`, which YAML reads as a mapping, instead of `8080:80`.
+    /// Returns whether this list item is a one-entry mapping with a key that isn't in `known`. That happens if the user writes
+    /// `8080: 80` instead of `8080:80`.
     func isAccidentalMapping(unless known: Set<String>) -> Bool {
         entries.count == 1 && !known.contains(entries[0].key)
     }
 
-    /// Describes the value for a message: its kind, and its content if that is short.
+    /// Describes the value for a message: the first 80 characters of a scalar, or the kind of any other value.
     var diagnosticDescription: String {
         switch content {
         case .null: "nothing"
@@ -202,7 +203,7 @@ package final class ComposeValue: Sendable {
 
     /// Reads a single string or a list of strings.
     ///
-    /// - Parameter joint: the separator between name and value, as for `entry`.
+    /// - Parameter joint: the list's separator between name and value, used in the suggested fix of an error.
     func strings(_ key: String, joint: String? = nil) throws(FileNote) -> [String] {
         var texts: [String] = []
         for item in items {

@@ -10,7 +10,7 @@ package struct ComposeWorkload: Sendable {
         case whenMissing
         case always
         case never
-        /// The image is built even if it exists.
+        /// The image is built even if it already exists.
         case builds
     }
 
@@ -57,7 +57,7 @@ package struct ComposeWorkload: Sendable {
             self.target = target
         }
 
-        /// The name, formed as for any anonymous volume.
+        /// The volume's name, formed from the owner's name and the mount point.
         package var name: String {
             let location = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
             return owner.name + (location.hasPrefix("_") ? location : "_" + location)
@@ -99,13 +99,14 @@ package struct ComposeWorkload: Sendable {
     package var warnings: [String] = []
     /// Whether health checks are disabled, including the image's own.
     package var isUnchecked = false
-    /// The services that share this service's network namespace, starting with itself; each becomes a program. Empty if it isn't
-    /// shared.
+    /// The services that share this service's network namespace, starting with this service. Each becomes a program of the
+    /// workload. Empty if the namespace isn't shared.
     package var members: [ComposeWorkload] = []
     package var networks: [NetworkMembership] = []
     /// The `x-mesh` keys inherited from the file's top level or from a volume. They apply only if the service has data.
     package var inheritedKeys: Set<String> = []
-    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`, if no start order makes its members update one at a time.
+    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`. Set only if the set's members have no start order that
+    /// would make them update one at a time.
     package var parallelSet: String?
     /// The `calls` entries that let the workload's instances reach each other, once each instance has its own address.
     package var ownCalls: [WorkloadConfiguration.Call] = []
@@ -150,7 +151,7 @@ package struct ComposeBuild: Hashable, Sendable {
     }
 }
 
-/// The host's facilities that a project's services need.
+/// The facilities of the host that are needed to convert a project's services, such as choosing free ports.
 package struct ComposeHost {
     /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
     package var freePort: (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
@@ -181,7 +182,8 @@ extension ComposeHost {
 }
 
 extension Set<ServicePort> {
-    /// Returns a free port from `find` that isn't in this set, which holds the ports that files publish but nothing listens on yet.
+    /// Returns a free port from `find` that isn't in this set. The set holds the ports that the files publish, on which nothing
+    /// may be listening yet.
     func freePort(
         in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
     ) -> UInt16? {

@@ -5,7 +5,7 @@ package struct Dockerfile {
     package private(set) var images: [(written: String, name: String)] = []
     /// The line of the first here-document (`RUN <<EOF`), which requires buildah 1.33 or later.
     package private(set) var hereDocumentLine: Int?
-    /// The Dockerfile's text without `--link`, which only improves Docker's caching and which buildah rejects.
+    /// The Dockerfile's text without `--link`. That flag only improves Docker's caching, and buildah rejects it.
     package private(set) var text = ""
     /// The build stages. `base` is the external image that a stage ultimately derives from.
     private var stages: [(name: String, base: String, setsHealth: Bool)] = []
@@ -38,7 +38,8 @@ package struct Dockerfile {
         }
     }
 
-    /// Returns the image whose health check a stage inherits, or nil if the Dockerfile sets its own.
+    /// Returns the image whose health check a stage inherits. Returns nil if the Dockerfile sets its own health check, or has no
+    /// such stage.
     ///
     /// - Parameter target: the stage's name, or empty for the last stage.
     package func healthCheckBaseImage(of target: String) -> String? {
@@ -78,7 +79,8 @@ package struct Dockerfile {
         }
     }
 
-    /// Substitutes `$NAME`, `${NAME}` and `${NAME:-default}`. Stops at 1,024 bytes, which is longer than any image name.
+    /// Substitutes `$NAME`, `${NAME}` and `${NAME:-default}`. Stops substituting after 1,024 bytes, which is longer than any
+    /// image name.
     private func expanded(_ text: String) -> String {
         var done = ""
         var rest = text[...]

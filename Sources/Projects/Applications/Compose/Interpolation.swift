@@ -8,7 +8,8 @@ struct Interpolation {
     let value: (String) -> String?
     /// Called for each referenced variable that isn't set and has no default.
     let missed: (String) -> Void
-    /// Whether a malformed `${…}` is left as it is instead of causing an error. Any other `$` that starts no variable is always left.
+    /// Whether a malformed `${…}` is left as it is instead of causing an error. A `$` without a brace that starts no variable is
+    /// left in either case.
     var isLenient = false
 
     func expand(_ text: String) throws(ConfigurationError) -> String {

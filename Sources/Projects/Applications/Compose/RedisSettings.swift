@@ -1,7 +1,7 @@
 // The names of the settings that a service passes to Redis, Valkey, KeyDB or Dragonfly. Their values are never stored.
 
 struct RedisSettings {
-    /// The settings that restrict client access, and the config files that can't be read and so might.
+    /// The settings that restrict client access, and the config files that might restrict it but can't be read.
     private(set) var access: [String] = []
     private(set) var others: [String] = []
 

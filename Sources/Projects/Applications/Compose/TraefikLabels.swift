@@ -82,7 +82,7 @@ struct TraefikLabels {
 
     /// Returns the routes that one service's labels define.
     ///
-    /// - Parameter open: the result of `openMiddlewares`. Any other middleware is assumed to restrict access.
+    /// - Parameter open: the result of `unrestrictedMiddlewares`. Any other middleware is assumed to restrict access.
     static func read(
         _ labels: [(key: String, value: String)], service: String, ports: [String], open: Set<String>
     ) -> [Route] {
@@ -117,7 +117,7 @@ struct TraefikLabels {
                 target: "\(service):\(port)", guards: guards)
         }
         // Apply a protected router's restrictions to other routers for the same host and path, because a plain HTTP router often
-        // only redirects to it.
+        // only redirects to the protected router.
         let guarded = routes.filter { !$0.guards.isEmpty }
         return routes.map { route in
             var route = route

@@ -35,7 +35,7 @@ struct IngressSites {
     }
 
     /// Adds a site for one Ingress rule. A rule that can't be served is skipped, and the workloads still run. If the Ingress
-    /// restricts access, such a rule returns 403 instead.
+    /// restricts access, such a rule returns 403 instead, where possible.
     private mutating func add(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) {

@@ -90,7 +90,7 @@ package struct ManifestPlan {
 
     // MARK: Workloads
 
-    /// The ordinals of an object whose Pods are separate workloads; nil if it is a single workload.
+    /// Returns the ordinals of an object whose Pods are separate workloads, or nil if the object is a single workload.
     private static func ordinals(_ object: ManifestObject) throws(FileNote) -> Range<Int>? {
         let key: String
         switch object.kind {
@@ -161,7 +161,8 @@ package struct ManifestPlan {
         files += reader.files.filter { !files.contains($0) }
     }
 
-    /// Returns the workload name for an object: its name with its ordinal, plus its kind if another object has the same name.
+    /// Returns and reserves the workload name for an object: its name with its ordinal, plus its kind if an earlier object has
+    /// the same name.
     private mutating func name(of object: ManifestObject, _ ordinal: Int?) throws(FileNote) -> WorkloadName {
         let suffix = ordinal.map { "-\($0)" } ?? ""
         let label = ProgramName.sanitized(object.name)

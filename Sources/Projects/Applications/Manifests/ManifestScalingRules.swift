@@ -1,5 +1,5 @@
-// Applies HorizontalPodAutoscalers and PodDisruptionBudgets, which set autoscaling and how many instances stay ready while others
-// are updated or moved.
+// Applies HorizontalPodAutoscalers, which set autoscaling, and PodDisruptionBudgets, which set how many instances stay ready
+// during an update or move.
 
 import Primitives
 import Workloads

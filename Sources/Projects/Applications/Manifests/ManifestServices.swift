@@ -113,7 +113,8 @@ struct ManifestServices {
     }
 
     /// Creates a forwarding workload for a Service whose port mapping conflicts with another Service's. A workload has one
-    /// address, on which each port maps to a single target. Network policies treat the forwarder as the workload behind it.
+    /// address, on which each port maps to a single target. Network policies treat the forwarder like the workload that it
+    /// forwards to.
     private mutating func addForwarder(
         _ ports: [(port: ServicePort, own: UInt16)], to index: Int, _ service: ManifestObject, isOnly: Bool
     ) throws(FileNote) -> Callee {
@@ -187,8 +188,8 @@ struct ManifestServices {
             for callee in route.callees {
                 add(route.service.name, of: route.service, .workload(callee.member.name))
             }
-            // Give each workload of a headless Service its own name, from which a sidecar knows that the Service's name resolves
-            // to all of them.
+            // Give each workload of a headless Service its own DNS name. These names tell a sidecar that the Service's name
+            // resolves to all the workloads.
             let isGroup = route.service.spec?["clusterIP"]?.text == "None" && route.callees.count > 1
             for callee in route.callees {
                 let own = callee.subdomain == route.service.name ? callee.hostName : nil

@@ -106,7 +106,7 @@ extension IPNetwork {
         }
     }
 
-    /// The intersection of the two networks.
+    /// Returns the intersection of the two networks, or nil if they don't overlap.
     func intersection(with other: IPNetwork) -> IPNetwork? {
         guard other.address.isIPv4 == address.isIPv4 else { return nil }
         let (wide, narrow) = length <= other.length ? (self, other) : (other, self)

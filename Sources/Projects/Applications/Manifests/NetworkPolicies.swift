@@ -59,7 +59,7 @@ struct NetworkPolicies {
     struct Policy {
         var namespace: String
         var subject: LabelSelector
-        /// The ingress rules, or nil if the policy doesn't restrict that direction. Likewise for `egress`.
+        /// The ingress rules, or nil if the policy doesn't restrict incoming connections. The same applies to `egress`.
         var ingress: [Rule]?
         var egress: [Rule]?
 
@@ -87,7 +87,7 @@ struct NetworkPolicies {
 
     // MARK: Callers
 
-    /// The callers that `member` accepts, and the ports that it serves if a policy limits them.
+    /// Returns the callers that `member` accepts, and the ports that it serves. The ports are `[.any]` if no policy limits them.
     func accepts(
         _ member: PolicyMember, among others: [PolicyMember]
     ) -> (accepts: [WorkloadConfiguration.Accept], serves: [ServicePort]) {
@@ -200,8 +200,7 @@ struct NetworkPolicies {
             }
     }
 
-    /// Builds the `egress` rules for `locations` and `ports`. Skips destinations that no program may reach through a network
-    /// rule, because `egress` can't express them.
+    /// Builds the `egress` rules for `locations` and `ports`. Skips named ports, and destinations that an `egress` rule can't express.
     private static func egressRules(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration
         .Egress]
     {
@@ -235,7 +234,7 @@ struct NetworkPolicies {
     static func dialablePorts(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
         guard !open.isEmpty else { return nil }
         var found = member.dialablePorts
-        // Include undeclared ports, which the program may listen on anyway, unless the number is declared for another protocol.
+        // Include undeclared ports, because the program may listen on them anyway. Skip a number that is declared for another protocol.
         for port in open {
             guard let range = port.range, range.count <= Limits.composePortsMaximum else { continue }
             for number in range where !member.dialablePorts.contains(where: { $0.port == number }) {

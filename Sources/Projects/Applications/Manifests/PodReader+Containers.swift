@@ -24,7 +24,8 @@ extension PodReader {
         }
     }
 
-    /// Reads `initContainers`. Each starts once the previous one has succeeded or, if that one keeps running, has started.
+    /// Reads `initContainers`. Each container starts once the previous container has succeeded, or has started if it is meant to
+    /// keep running.
     mutating func readInitContainers(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             var program = try program(item)

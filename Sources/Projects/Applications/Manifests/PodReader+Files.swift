@@ -121,7 +121,7 @@ extension PodReader {
         return item.entries.count > 1 ? .none : .shared(scratchVolumeName(name), 0)
     }
 
-    /// Returns the name of an on-disk directory that lasts as long as its Pod. Each run of a CronJob is a new Pod, as is each
+    /// Returns the name of an on-disk directory that lasts as long as its Pod. Each run of a CronJob is a new Pod, and so is each
     /// retry of a Job that doesn't restart its containers.
     private func scratchVolumeName(_ name: String) -> String {
         let isOnce =
@@ -340,7 +340,7 @@ extension PodReader {
 // MARK: - Data
 
 enum ManifestData {
-    /// The data of a ConfigMap or Secret, by key.
+    /// Returns the data of a ConfigMap or Secret, by key.
     static func read(_ object: ManifestObject) throws(FileNote) -> [(key: String, bytes: [UInt8])] {
         var found: [(key: String, bytes: [UInt8])] = []
         let encoded = object.kind == .secret ? "data" : "binaryData"
@@ -373,7 +373,7 @@ enum ManifestData {
         return found
     }
 
-    /// Returns whether `key` is a valid file name, which it becomes when a Pod mounts it.
+    /// Returns whether `key` is a valid file name. A key becomes a file name when a Pod mounts the object.
     private static func isFileName(_ key: String) -> Bool {
         (1...253).contains(key.utf8.count) && key != "." && key != ".."
             && key.utf8.allSatisfy { $0 > 0x1F && $0 != 0x7F && $0 != UInt8(ascii: "/") }

@@ -1,4 +1,4 @@
-// A Pod's probes, lifecycle, instance count, placement and privileges.
+// Reads a Pod's probes, lifecycle, instance count, placement and privileges.
 
 import Primitives
 import Workloads
@@ -21,7 +21,7 @@ struct Probes: Hashable {
         (liveness ?? readiness).map { completedCheck($0, restarts: liveness != nil) }
     }
 
-    /// The checks for one container of a multi-container Pod, which is restarted individually.
+    /// The checks for one container of a multi-container Pod, in which each container is restarted individually.
     var programChecks: (health: HealthCheck?, readiness: HealthCheck?) {
         (
             liveness.map { completedCheck($0, restarts: true) },
@@ -166,7 +166,8 @@ extension PodReader {
 
     /// Reads `activeDeadlineSeconds`.
     ///
-    /// - Parameter isOfPod: whether the field is in the Pod's spec. For a Job, it then limits each attempt instead of the whole Job.
+    /// - Parameter isOfPod: whether the field is in the Pod's spec. In a Job's Pod, the field limits each attempt instead of the
+    ///   whole Job.
     mutating func readDeadline(_ value: ComposeValue, isOfPod: Bool) throws(FileNote) {
         guard isJob || object.kind == .pod else {
             return addFinding(.otherwise("only a Job or a Pod has a deadline"))
@@ -211,8 +212,8 @@ extension PodReader {
     mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
         var fields = try value.string("schedule").split(separator: " ").map(String.init)
         if fields.count == 5 {
-            // Mimic Kubernetes: an oversized step means the first value, and if both day fields are restricted, even by `*/2`,
-            // either may match.
+            // Mimic Kubernetes: `*/60` minutes and `*/24` hours mean 0. If both day fields are restricted, even by `*/2`, a match
+            // of either field is enough.
             if fields[0] == "*/60" { fields[0] = "0" }
             if fields[1] == "*/24" { fields[1] = "0" }
             if ![fields[2], fields[4]].contains(where: { ["*", "?", "*/1"].contains($0) }) {

@@ -1,4 +1,4 @@
-// A container's resource limits.
+// Reads a container's resource limits.
 
 import Primitives
 import Workloads

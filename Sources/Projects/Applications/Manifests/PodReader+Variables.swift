@@ -27,7 +27,7 @@ extension PodReader {
         return try value.strings(key)
     }
 
-    /// Expands `$(NAME)` in the command and entrypoint. Called once all variables are known.
+    /// Expands `$(NAME)` in the command and entrypoint. Call this once all variables are known.
     mutating func expandCommand() {
         let known = variables
         configuration.image.entrypoint = configuration.image.entrypoint.map { ManifestText.expand($0, known) }

@@ -19,7 +19,7 @@ package struct PodReader {
 
     let object: ManifestObject
     let objects: ManifestObjects
-    /// The ordinal of a StatefulSet's instance.
+    /// The Pod's ordinal in a StatefulSet or indexed Job, or nil for other objects.
     let ordinal: Int?
     /// The name that Kubernetes would give the Pod.
     let podName: String

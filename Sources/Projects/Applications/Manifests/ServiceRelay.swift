@@ -23,7 +23,7 @@ struct ServiceRelay {
         return workload
     }
 
-    /// Allows the relay to call only its callee, which accepts it on those ports that the policies open to any caller.
+    /// Restricts the relay to calling its callee. Makes the callee accept the relay on those of the relayed ports that it serves.
     func grantAccess(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }

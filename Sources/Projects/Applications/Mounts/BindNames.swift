@@ -135,7 +135,8 @@ struct BindNames {
         }
     }
 
-    /// Returns whether `bind` belongs to a file in another directory on this host, and holds different data than `path`.
+    /// Returns whether `bind` holds different data than `path`: its volume has a service suffix, or it belongs to a file in
+    /// another directory on this host.
     private func isSeparate(_ bind: OrderedBind, from path: String) -> Bool {
         guard bind.key.map(BindNames.name) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
@@ -152,7 +153,8 @@ struct BindNames {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
     }
 
-    /// Recovers the relative path from the volume's name, because an order may keep the paths of an earlier checkout.
+    /// Recovers the project-relative path from the volume's name, because an order may keep the paths of an earlier checkout.
+    /// Returns nil if no parent directory yields that name.
     private static func key(of root: Root) -> String? {
         var directory: String = root.path
         while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {

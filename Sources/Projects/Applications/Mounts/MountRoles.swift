@@ -52,8 +52,8 @@ package struct MountRoles {
         package var kind: (String) -> FileKind = { _ in .directory }
         /// Returns the reason why a directory's files can't be distributed to other hosts, or nil if they can.
         package var obstacleToTravel: (String) -> String? = { _ in nil }
-        /// Resolves the host's symbolic links. Starts with the writable bind mounts of the current orders; those of the applied
-        /// services are added.
+        /// Resolves the host's symbolic links. Initially tracks the writable bind mounts of the current orders. The mounts of the
+        /// applied services are added later.
         package var binds = WritableBinds()
 
         package init() {}
@@ -181,8 +181,8 @@ package struct MountRoles {
         let mount: Mount
         let role: Mount.Role
 
-        /// Returns whether this explicit role applies to `other`. A source has the same role in all services that mount it or one
-        /// of its subdirectories.
+        /// Returns whether this explicit role applies to `other`. A mount source has the same role in all services that mount the
+        /// source or one of its subdirectories.
         func covers(_ other: Mount, of name: WorkloadName) -> Bool {
             if let path = mount.path { return other.path?.isWithin(path: path) == true }
             return other.source == mount.source

@@ -26,7 +26,7 @@ package final class WritableBinds {
     /// - Parameter readLink: returns a symbolic link's target, or nil for any other path.
     package init(readLink: @escaping (String) -> String? = { _ in nil }) { self.readLink = readLink }
 
-    /// Adds a workload's writable bind mounts. Skips those that contain its own config file or system files, because such a
+    /// Adds a workload's writable bind mounts. Skips mounts that contain the workload's own config file or system files. Such a
     /// workload can already modify the project or the host, and users keep legitimate links there.
     package func add(_ configuration: WorkloadConfiguration, _ spec: WorkloadSpec) {
         for volume in configuration.images.flatMap(\.volumes) where !volume.isReadOnly {

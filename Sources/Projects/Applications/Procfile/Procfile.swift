@@ -70,8 +70,8 @@ package enum Procfile {
         return name.isEmpty || !isName || command.isEmpty ? nil : (name, command)
     }
 
-    /// Returns the arguments for a command. A command without shell syntax runs without a shell, so that its certificate names
-    /// the actual program.
+    /// Returns the arguments for a command. A command without shell syntax runs without a shell, so that the workload's
+    /// certificate names the actual program.
     private static func words(_ command: String) -> [String] {
         let first = command.prefix { $0 != " " }
         let isPlain = !command.contains { "$&|;<>()*?[]~\"'`\\{}#!\t".contains($0) } && !first.contains("=")

@@ -59,7 +59,8 @@ package struct SystemdServiceReader {
         return reader.program
     }
 
-    /// Returns the unit's name from the path comment that starts the output of `systemctl cat`, whatever the saved file is called.
+    /// Returns the unit's name from the path comment with which the output of `systemctl cat` starts. The name of the saved file
+    /// then doesn't matter.
     private static func printedName(_ text: String) -> String? {
         let first = text.prefix { !$0.isLineEnd }
         guard first.hasPrefix("# /"), first.hasSuffix(".service") else { return nil }
@@ -253,8 +254,8 @@ package struct SystemdServiceReader {
         return commands
     }
 
-    /// Handles `user=root` in [X-Mesh]. The workload then runs as root and knows all the host's users, and `setpriv` runs its
-    /// program as the unit's user.
+    /// Handles `user` in [X-Mesh], which overrides the unit's user. With `user=root`, the workload runs as root and knows all the
+    /// host's users, and `setpriv` runs the program as the unit's user.
     private mutating func applyRootUserOverride() throws(FileNote) {
         guard let entry = file.last("X-Mesh", "user") else { return }
         guard let name = program.user else { return }
@@ -284,13 +285,13 @@ package struct SystemdServiceReader {
     }
 
     private mutating func readRestart() throws(FileNote) {
-        // Default to `on-failure` except for oneshot units. Many units don't set `Restart`, but users who apply them want them
-        // kept running.
+        // Default to `on-failure` except for oneshot units. Many units don't set `Restart`, but a user who applies a unit wants
+        // its program kept running.
         let isTask = try lastValue("Type")?.value == "oneshot"
         let written = try lastValue("Restart")
         let value = (written?.value ?? (isTask ? "no" : "on-failure")).lowercased()
         if let written, !SystemdServiceReader.restarts.contains(written.value) {
-            // Warn about an invalid value, which systemd ignores, so that it never restarts the service.
+            // Warn about an invalid value. systemd ignores such a value, and so never restarts the service.
             let isNear = SystemdServiceReader.restarts.contains(value)
             program.notes.append(
                 FileNote(
@@ -305,7 +306,7 @@ package struct SystemdServiceReader {
             }
         for key in ["TimeoutSec", "TimeoutStopSec"] {
             guard let (text, _) = try lastValue(key) else { continue }
-            // systemd treats zero as no limit, which is approximated here by one day.
+            // systemd treats zero as no limit. Approximate that, and `infinity` or an invalid duration, by one day.
             let duration = UnitText.duration(text) ?? .seconds(0)
             program.timeout = duration.nanoseconds == 0 ? .seconds(86_400) : duration
         }

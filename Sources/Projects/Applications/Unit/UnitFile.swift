@@ -86,6 +86,6 @@ package struct UnitFile {
         }
     }
 
-    /// Returns the last entry of a key, or nil if the key isn't set.
+    /// Returns the last entry of a key, or nil if the key isn't set or was reset by an empty value.
     package func last(_ section: String, _ key: String) -> Entry? { list(section, key).last }
 }

@@ -88,7 +88,7 @@ struct UnitSpecifiers {
 }
 
 enum UnitText {
-    /// The marker for a lone semicolon that isn't escaped (`\\;`). No word can contain it.
+    /// The marker that replaces a lone, unescaped semicolon, which separates commands. No word can contain the marker.
     static let semicolon = "\0"
 
     /// Splits `text` into words as systemd does, handling quotes and C-style escapes.

@@ -1,4 +1,4 @@
-// Compiles a file with `alerts:` into its receivers, or reports its errors. Error messages never include a URL or a password.
+// Compiles a file with `alerts:` into its receivers, or reports its errors. Error messages omit receivers' URLs and passwords.
 
 import Applications
 import ConfigFiles

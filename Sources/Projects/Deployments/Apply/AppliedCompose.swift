@@ -77,8 +77,8 @@ package struct AppliedCompose {
         SecretAndConfigTracking.addContentHashes(&workloads, in: directories)
     }
 
-    /// Returns an error for each missing host path that mesh won't create. Devices are never created, but aren't checked in a
-    /// domain, where they may be on another host.
+    /// Returns an error for each missing host path that mesh won't create. mesh never creates devices. In a domain, devices
+    /// aren't checked, because they may be on another host.
     private static func missingPathFindings(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
         -> [ComposeFinding]
     {
@@ -152,7 +152,8 @@ package struct AppliedCompose {
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
         let names: [String] = workloads.map(\.spec.workload.name)
-        // Also reassign services that were removed from the file, so that they don't retain a claim on the previous checkout's data.
+        // Also update the directory of services that were removed from the file, so that they don't retain a claim on the
+        // previous checkout's data.
         let former = Set(names.compactMap { notes.serviceDirectories[$0] })
         for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
             notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
@@ -178,8 +179,7 @@ package struct AppliedCompose {
             // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
             // directory on another host.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
-            // A project received from another machine is expected to be in a different directory than the one that it was first
-            // applied from.
+            // A project received from another machine is expected to be in a different directory here than where it was first applied.
             if let received, !isOwn || !hasOwnBinds(spec) || directory == received.directory { continue }
             guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }
             throw CommandError(
@@ -230,8 +230,8 @@ package struct AppliedCompose {
                 return FileStatus(spec.source) != nil
                     && FilePath.resolved(spec.source) != FilePath.resolved(source)
             }
-            // Treat another directory of the sender as a separate file only if the service has no writable bind mounts there,
-            // because all its directories map to one here and their mounts would be mixed.
+            // Treat another directory of the sender as a separate file only if the service has no writable bind mounts there. All
+            // the sender's directories map to one directory on this host, so their mounts would be mixed.
             let sender: String = senders[name.name] ?? received.origin
             return !isOfSameFile(spec) || sender != received.origin && !hasOwnBinds(spec)
         }

@@ -101,8 +101,8 @@ package enum AppliedImages {
         }
     }
 
-    /// Returns the deployed spec if `update:` has chosen its images, which then take precedence. This host's image of the same
-    /// name may be older, or may have failed.
+    /// Returns the deployed spec if automatic updates (`update:`) have chosen its images. Those images then take precedence,
+    /// because this host's image of the same name may be older or may have failed.
     private static func updatedSpec(
         of workload: AppliedWorkload, in paths: MeshPaths, isFresh: Bool
     ) throws(CommandError) -> WorkloadSpec? {

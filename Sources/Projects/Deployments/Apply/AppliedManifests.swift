@@ -133,7 +133,8 @@ package struct AppliedManifests {
         }
     }
 
-    /// The settings that are applied differently than written: the first line of each kind, and their count.
+    /// The settings that are applied differently than written. Each kind of difference has one line, with its first location and
+    /// its count.
     package var notes: [String] {
         var sorts: [(how: String, first: ComposeFinding, count: Int)] = []
         for finding in plan.findings {
