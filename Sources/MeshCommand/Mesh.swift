@@ -1,4 +1,4 @@
-// The `mesh` command-line tool. Each subcommand has its own file, and each group of subcommands its own directory.
+// The `mesh` command-line tool. Each group of subcommands has its own directory.
 
 import Agent
 import ArgumentParser

@@ -77,7 +77,7 @@ struct GuestTokens {
         _ = try RunningNode(options.directories.value)
         let id: [UInt8] = try resolve(text)
         let name: String = "guest token \(SharedGuestToken.shortID(id))"
-        // Create a policy key if necessary, because the only host of a domain has none until it needs one.
+        // Create a policy key if necessary, because a single-host domain creates one only on first use.
         if (try? PolicyKey.installed(paths)) == nil, let files = try TrustFiles(paths), files.hasRootKey {
             try TrustPolicyKey.certifyAgain(files, paths)
         }

@@ -45,7 +45,7 @@ enum HostEndpoints {
             found.append(((address.isIPv4 ? 0 : 2) + (isGateway ? 0 : 1), address))
         }
         let isIPv4 = found.contains { $0.address.isIPv4 }
-        // Use IPv6 addresses only if there is no IPv4 address, because one makes a join token a third longer.
+        // Use IPv6 addresses only if there is no IPv4 address, because an IPv6 address makes a join token a third longer.
         return found.filter { !isIPv4 || $0.address.isIPv4 }
             .sorted { ($0.rank, $0.address.description) < ($1.rank, $1.address.description) }
             .prefix(Limits.invitationEndpointsMaximum - 1)

@@ -76,13 +76,14 @@ struct HostRemoval {
     private var hasPolicyKey: Bool { (try? PolicyKey.installed(paths)) != nil }
     private var isRemovingManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
-    /// The managers that a takeover has to wait for, with the remaining time. The removed host is excluded if this host can revoke it.
+    /// The managers that a takeover has to wait for, each with the remaining time. The removed host is excluded if this host has
+    /// a policy key with which to revoke it.
     private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
         managers.takeoverDelays(besides: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
-    /// Whether this host takes over without having been a standby. Guests then can't follow, because no signature links this
-    /// host's root to their tokens.
+    /// Whether this host takes over without having been a standby. Guests then can't verify the takeover, because no signature
+    /// links this host's root to their tokens.
     var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
 
     private var mayTakeOver: Bool { managers.isStandby && isRemovingManager && managersToWaitFor.isEmpty }
@@ -113,7 +114,8 @@ struct HostRemoval {
 
     // MARK: Revoking keys and roots
 
-    /// The key ids of the roots to retire: the removed host's own, and those that it admitted but that belong to no remaining host.
+    /// The key ids of the roots to retire: the removed host's own, and those that the removed host admitted but that belong to no
+    /// remaining host. Empty unless this host is a manager.
     private var rootsToRetire: [[UInt8]] {
         guard managers.isManager else { return [] }
         let roster = managers.roster
@@ -132,7 +134,8 @@ struct HostRemoval {
         return roots
     }
 
-    /// The removed host's roots that may have signed guest tokens. Unlike `roots`, this is also valid before this host has taken over.
+    /// The removed host's roots that may have signed guest tokens. Unlike `rootsToRetire`, this is also valid before this host
+    /// has taken over.
     var managerRoots: [[UInt8]] {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
         // Use the founding roots if the first host is the only manager, because no statement names its root then.
@@ -181,13 +184,14 @@ struct HostRemoval {
         return keys
     }
 
-    /// Signs again the deployment orders that depend on a revoked key, and returns the workloads for which this host couldn't do so.
+    /// Re-signs the deployment orders whose signatures depend on a revoked key. Returns the workloads whose orders this host
+    /// couldn't re-sign.
     func signOrdersAgain(revoking revoked: [[UInt8]]) throws -> [String] {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
         let roster = managers.roster
-        // Also sign again the deployment orders under previously removed roots where possible, because those roots are eventually
-        // forgotten.
+        // Where possible, also re-sign the deployment orders that depend on previously removed roots, because the trust bundle
+        // eventually forgets those roots.
         let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isActive($0) && !roots.contains($0) } ?? false
         return try SignatureRenewal.signAgain(paths) { certificate in

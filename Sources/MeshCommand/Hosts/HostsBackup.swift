@@ -27,9 +27,9 @@ struct HostsBackup: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// The paths in the state directory that a backup excludes. Other users back up their own directories. The internal workloads
-    /// through which a host participates in its domain are recreated, because they refer to this machine's directories. Lineage
-    /// records (volume histories) are excluded, so a restored volume is compared with its copies without one.
+    /// The paths in the state directory that a backup excludes. Other users back up their own directories. mesh's internal
+    /// workloads refer to this machine's directories, and are recreated after a restore. Lineage records (volume histories) are
+    /// excluded, so a restored volume has no recorded history when it is compared with its copies.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",

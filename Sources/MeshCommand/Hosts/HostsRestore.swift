@@ -1,7 +1,7 @@
 // Implements `mesh hosts restore`, which recreates a host from its backup.
 //
-// The archive is first unpacked into a temporary directory. Only after its last chunk has shown it to be complete do its contents
-// replace the existing files, which are moved aside.
+// The archive is first unpacked into a temporary directory. The existing files are moved aside and replaced only after the last
+// chunk has shown that the archive is complete.
 
 import ArgumentParser
 import Glibc
@@ -53,7 +53,7 @@ struct HostsRestore: Command {
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
-        // Connect to the runner before starting the node, because the first runner to start moves this user's node.
+        // Connect to the runner before starting the node, because a runner's first start stops the login session's node.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         DomainParticipation.startParticipating(options.directories)
         let node = try RunningNode(options.directories.value)
@@ -133,8 +133,8 @@ struct HostsRestore: Command {
         return FileStatus(aside) == nil ? nil : aside
     }
 
-    /// Records a signed restoration time that is later than the backup and any earlier restoration in it, regardless of this
-    /// machine's clock.
+    /// Records a signed restoration time. Regardless of this machine's clock, the time is later than the last restoration
+    /// recorded in the backup, or than the backup itself if there was none.
     private static func recordRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {
@@ -145,7 +145,8 @@ struct HostsRestore: Command {
         try KeyFiles.replace(paths.restoredFile, HostRestoration(at: time, signedBy: issuer).encoded)
     }
 
-    /// Restores the node's config file. A listen address specific to the original machine is replaced by the wildcard address.
+    /// Restores the node's config file, and returns notes for the user. A listen address specific to the original machine is
+    /// replaced by the wildcard address.
     private static func writeNodeFile(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError)
         -> [String]
     {

@@ -38,7 +38,7 @@ struct Invitation {
                 "a join token is valid for ten minutes at most, not for \(ttl)",
                 fix: "omit --ttl, or invite containers with --guests")
         }
-        // Start the runner before contacting the node, because the first runner to start moves this user's node.
+        // Start the runner before contacting the node, because a runner's first start stops the login session's node.
         if !patterns.isEmpty { _ = try? RunnerClient.connectOrStart(directories) }
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)
@@ -80,8 +80,8 @@ struct Invitation {
         return answer
     }
 
-    /// Registers the invitation with the issuer. Returns the trust bundle that the issuer will give to joining hosts, whose hash
-    /// goes into the join token.
+    /// Registers the invitation with the issuer, and returns the trust bundle that joining hosts will receive. The join token
+    /// contains that bundle's hash.
     private static func register(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
         -> TrustBundle
     {

@@ -142,8 +142,7 @@ struct Join: Command {
         let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
-        // Wait longer if the inviter has promised the manager role, because it will then sign the keys. Another inviter may never
-        // do so.
+        // Wait longer if the inviter has promised the manager role, because that inviter is sure to sign this host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
         let operates: Bool = mayOperate && Join.waitForKeys(paths, within: seconds)
         let manages =
@@ -231,8 +230,8 @@ struct Join: Command {
         }
     }
 
-    /// Waits for this host's operator and policy keys, and returns whether they arrived. The node gets them signed by the host
-    /// that has the root, unless that host runs an earlier release.
+    /// Waits for this host's operator and policy keys to be certified, and returns whether they were. The node asks a host with a
+    /// root to sign them, which a host on an earlier release doesn't do.
     private static func waitForKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {

@@ -27,7 +27,7 @@ struct JoinDialler {
         case over(FailureReason)
     }
 
-    /// The reason why a connection attempt failed, ordered from furthest to closest to success.
+    /// The reason why a connection attempt failed. A later case means that the attempt got further.
     private enum FailureReason: Int, Comparable {
         case unknownName, unreachable, silent, refused, strange
         static func < (left: FailureReason, right: FailureReason) -> Bool { left.rawValue < right.rawValue }
@@ -130,7 +130,8 @@ struct JoinDialler {
                 return nil
             }
             guard let piece = Socket.receive(from: attempt.socket, atMost: 16_384) else {
-                // Treat a closed connection as an unknown token, because a host doesn't answer a caller with the wrong join token.
+                // Treat a closed connection as an unknown token, because a host closes the connection without an answer if the
+                // join token is wrong.
                 attempt.state = .over(.strange)
                 return nil
             }

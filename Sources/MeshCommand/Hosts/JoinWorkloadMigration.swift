@@ -1,6 +1,6 @@
-// Handles a host's workloads while it joins another domain. They are stopped first, because their identities change. Afterwards
-// they are restarted, unless the domain already uses their names. If the host may operate the domain, they are transferred to it,
-// as an inviting host's are.
+// Handles a host's workloads while the host joins another domain. The workloads are stopped first, because their identities
+// change. Afterwards they are restarted, unless the domain already uses their names. If the host may operate the domain, they are
+// then transferred to the domain.
 
 import AgentLogic
 import Deployments
@@ -42,7 +42,7 @@ struct JoinWorkloadMigration {
         try own.waitUntilEnded(managed)
     }
 
-    /// Restarts the stopped workloads.
+    /// Restarts the stopped workloads that may run, and transfers them to the new domain if possible.
     ///
     /// - Parameter hasJoined: false if the join failed, and the host is still in its previous domain.
     /// - Returns: messages for the user.

@@ -27,8 +27,8 @@ struct StateMigration {
         directory = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
     }
 
-    /// Exports each state store to a file, while the host is still in its old domain. A store that can't be read is reported and
-    /// left in place.
+    /// Exports each state store to a file, while the host is still in its old domain. A store that can't be read, or that has
+    /// several replicas here, is reported and left in place.
     mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
         for namespace in FileBytes.names(in: data) {

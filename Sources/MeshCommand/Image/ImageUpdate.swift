@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   An HTTP HEAD request shows whether the tag has moved. The new image is fetched by its digest, without taking the name. A
-//   new deployment order pins it, with the previous order as its fallback, just as `mesh apply` would. The name is assigned
-//   to the new image only after that has run successfully, so that other workloads never get an image that failed.
+//   An HTTP HEAD request shows whether the tag has moved. The new image is fetched, but its name still refers to the old
+//   one. A new deployment order pins the new digest, with the previous order as its fallback, just as `mesh apply` would. The
+//   name moves to the new image only after that image has run successfully, so that other workloads never get one that failed.
 
 import ArgumentParser
 import Deployments
@@ -144,7 +144,8 @@ private struct UpdateRound {
                 }
             newest[image] = result
             _ = try result.get()
-            // Store the registry login for scheduled updates, because it has just worked for a user who ran this command.
+            // Store the registry login for scheduled updates. Without `--once`, a user ran this command, and that user's login
+            // has just worked.
             let access = RegistryAccess(paths)
             if !isOnce, access.isFollowed(image) { try access.store(for: image) }
         }

@@ -74,7 +74,7 @@ struct Logs: ParsableCommand {
         help: "Prefix each line with the name and host (the default for several workloads).")
     var prefix: Bool?
 
-    /// Returns the options that select docker compose's prefixes, and only the output of the current containers.
+    /// Returns the `mesh logs` options that use docker compose's line prefixes, and show only the output of the current containers.
     static func composeOptions(for services: [ProjectOutline.Service]) -> [String] {
         ["--as-compose"]
             + services.map {

@@ -18,7 +18,7 @@ struct ManagedNames: ParsableArguments {
 
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
-    /// Returns the compose project of the current directory. Throws if there is none.
+    /// Returns the compose project of the current directory or its parents. Throws if there is none.
     static func project() throws -> ProjectNames {
         guard let project = try ProjectNames(.current()) else {
             throw CommandError(

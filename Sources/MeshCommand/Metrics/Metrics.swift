@@ -52,7 +52,7 @@ struct Metrics: Command {
         ])
     }
 
-    /// All instances' metrics, and whether every instance answered.
+    /// Returns the metrics of the host and all its instances in Prometheus format, and whether every instance answered.
     static func text(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })

@@ -30,8 +30,8 @@ struct SocketCommand: Command {
 
     func makeOutput() throws -> CommandOutput {
         let named: [Instance] = try Instance.named(workload, in: options.directories.paths)
-        // Prefer instances that aren't draining, because a draining instance, whose program has exited, may still run alongside
-        // its replacement.
+        // Prefer instances that aren't draining. A draining instance's program has exited, but its sidecar may still run
+        // alongside the replacement.
         let instances: [Instance] = named.allSatisfy(\.isDraining) ? named : named.filter { !$0.isDraining }
         if options.json {
             let list: [JSON] = instances.map {

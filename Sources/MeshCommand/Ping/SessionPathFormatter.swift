@@ -1,5 +1,5 @@
-// Describes a session's network path for users (direct, reversed by a callback, or relayed through another host), and the reason
-// for it.
+// Describes a session's network path for users: direct, opened in the reverse direction on request, or relayed through another
+// host. The description includes why the path isn't direct.
 
 import HostClient
 import Identity

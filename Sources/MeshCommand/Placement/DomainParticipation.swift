@@ -30,8 +30,8 @@ enum DomainParticipation {
         if takesPart || isDismissed { try terminateCarriers(runner.paths) }
     }
 
-    /// Terminates the internal workloads that carry the host agent's traffic. The agent exits with its workload, which a host
-    /// that doesn't participate in a domain doesn't have.
+    /// Terminates the internal workloads that carry the host agent's traffic, and waits up to 20 seconds for them to exit. The
+    /// agent exits with them, as it isn't needed outside a domain.
     private static func terminateCarriers(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.all(in: paths).filter { HostSocket.isHelperWorkload($0.workload) }

@@ -100,8 +100,8 @@ struct Drain: Command {
             text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
     }
 
-    /// Returns the stopped projects on this host that were ejected to docker. Docker now uses their bind mounts, so a move would
-    /// mark live data as outdated. Only their own host knows of them.
+    /// Returns the stopped projects that were ejected to docker. Docker now uses their bind mounts, so a move would mark live
+    /// data as outdated. Returns none unless this is the drained host, because no other host records an ejection.
     private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
         let paths: MeshPaths = hosts.runner.paths
         guard host == ImageHost.ownName(paths) else { return [] }
@@ -188,7 +188,7 @@ struct Drain: Command {
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
         guard !unseen.isEmpty else { return lines }
-        // Wait two heartbeats for the drained host's status, because only that host knows which volumes these images declare.
+        // Wait two heartbeats for the drained host's status. This host lacks these images, so it can't tell which volumes they declare.
         sleep(2)
         let aside = try HostDuty.hostStatus(of: host, hosts).volumes.subtracting(before.volumes).filter {
             volume in

@@ -71,7 +71,7 @@ struct PolicyChanges {
         simulateLiveFlows(instances, after, now)
     }
 
-    /// The next policy, compiled for evaluation. The hash is a placeholder, because the policy isn't signed yet.
+    /// The next policy, compiled for evaluation. The policy isn't signed yet, so the domain's id stands in for its hash.
     var compiled: CompiledPolicy {
         let head = PolicyHead(epoch: next.epoch, hash: next.trustDomain.bytes)
         return CompiledPolicy(next, head: head ?? .initial(of: next.trustDomain))
@@ -85,7 +85,7 @@ struct PolicyChanges {
 
     private static var placeholderDomainID: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
 
-    /// Whether the policy allows the flow. A missing policy, or one in audit mode, denies nothing.
+    /// Returns whether the policy allows the flow, and the deciding rule. A missing policy, or one in audit mode, denies nothing.
     private static func allows(
         _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyTime
     ) -> (Bool, rule: String?) {
@@ -159,7 +159,7 @@ struct PolicyChanges {
         }
     }
 
-    /// Returns the policy query for a live flow, or nil if the flow leaves the mesh.
+    /// Returns the policy query for a live flow, or nil if the flow leaves the mesh or its record has no port.
     private func question(of flow: Flow, at instance: Instance) -> PolicyQuery? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {

@@ -44,7 +44,7 @@ struct PolicyDraft {
         document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
     }
 
-    /// Removes expired locks and rules. That has no effect on decisions, and a policy that contained them would be rejected.
+    /// Removes expired locks and rules. They no longer affect decisions, and a new policy that contained them would be rejected.
     private mutating func removeExpiredEntries() {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
@@ -72,7 +72,7 @@ struct PolicyDraft {
         return over + mergeNotes
     }
 
-    /// Notes about merging concurrently signed policies, of which only one's rules stay in force.
+    /// Notes about merging independently signed policies. Only the rules of one such policy stay in force.
     private var mergeNotes: [String] {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }

@@ -35,7 +35,8 @@ struct PolicyRollout {
         self.policy = policy
         let start = MonotonicTime.millisecondsExcludingSuspend()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
-        // Check that the policy is on disk. A node writes a policy before confirming it, so a missing one means that the write failed.
+        // Check that the policy is on disk. A node writes a policy before confirming it, so a missing policy means that the write
+        // failed.
         if try !StoredPolicies.all(paths).contains(where: {
             $0.head == policy.head || $0.head.epoch > policy.head.epoch
         }) {
@@ -69,8 +70,8 @@ struct PolicyRollout {
             problem: isDone ? "" : problem)
     }
 
-    /// Counts the flows that the policy closed. Flows reported by id are counted once, because both ends may be local; the rest
-    /// are added as reported.
+    /// Counts the flows that the policy closed. A flow that is reported with its id counts once, even if both ends are local.
+    /// Flows that a sidecar only counts are added to the total.
     private static func flowsCut(_ instances: [Instance], by head: PolicyHead) -> Int {
         var ids: Set<String> = []
         var others = 0

@@ -1,4 +1,4 @@
-// Formats a `PolicyDocument` as a policy file that compiles back to the same document.
+// Formats a `PolicyDocument` as a policy file that compiles back to the same rules and settings. Traffic splits become comments.
 
 import Applications
 import ConfigFiles

@@ -7,7 +7,8 @@ import Workloads
 /// A capability that hosts and sidecars need in order to enforce the policy's HTTP request rules.
 enum RequestRuleFeature {
     case policyRules
-    /// Knowing a flow's origin, and the extended rule syntax (wildcard segments and extension methods), which were released together.
+    /// Support for a flow's origin, and for the extended rule syntax (wildcard segments and extension methods). Both came with
+    /// the same release.
     case origins
 
     /// Names the other hosts that lack the feature.

@@ -26,7 +26,7 @@ struct AttachedSession {
     private let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
     private let startTime: WallTime = .current()
 
-    /// Validates the services that the options name, so create this value before making any change.
+    /// Validates the services that the options name. Create this value before making any change, so that a wrong name changes nothing.
     init(_ request: ProjectRequest, _ files: AppliedFiles) throws(CommandError) {
         func names(_ option: RequestOption) throws(CommandError) -> Set<WorkloadName> {
             request.has(option)

@@ -92,8 +92,8 @@ extension ProjectRequest {
         return request
     }
 
-    /// Throws for a writable relative bind mount. The remote host keeps its own copy of it, so the run would read outdated files,
-    /// and its output would stay there.
+    /// Throws for a writable bind mount with a relative path. The remote host keeps its own copy of such a mount, so the run
+    /// would read outdated files, and write its output on that host.
     private static func rejectWritableBind(_ text: String) throws {
         let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
             $0.split(separator: ",")

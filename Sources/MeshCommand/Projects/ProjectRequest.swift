@@ -32,7 +32,7 @@ struct ProjectRequest {
     var paths: MeshPaths { directories.paths }
     var isJSON: Bool { has(.json) }
     var trustDomain: String? { givenTrustDomain ?? TrustFiles.trustDomainName(.current()) }
-    /// Whether files sent to a remote host are installed in the project's permanent directory there.
+    /// Whether the remote host installs the sent files in the project's permanent directory.
     var installsFiles: Bool { verb == .apply && !has(.diff) || verb == .run }
     /// Whether the command needs the project's secrets and build contexts.
     var needsSecrets: Bool { verb == .apply || verb == .run || verb == .build }
@@ -101,8 +101,8 @@ struct ProjectRequest {
 
     static func closeInput() { dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) }
 
-    /// For `mesh compose`, moves the output to standard error and limits the exit code to 1. docker compose reports its progress
-    /// there, and scripts may parse its standard output.
+    /// For `mesh compose`, moves the output to standard error and limits the exit code to 1. docker compose also reports its
+    /// progress on standard error, and scripts may parse its standard output.
     func adaptedForCompose(_ answer: CommandOutput) -> CommandOutput {
         guard has(.compose) else { return answer }
         return CommandOutput(

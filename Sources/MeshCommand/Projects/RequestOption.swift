@@ -57,7 +57,7 @@ enum RequestOption: String, CaseIterable {
         return ArgumentHelp(text, valueName: valueName)
     }
 
-    /// Each option's help text, and the placeholder name of its value.
+    /// Each option's help text, and the name under which the help shows the option's value.
     private static let texts: [RequestOption: (String, String?)] = [
         .diff: ("Show the changes without making them.", nil),
         .file: ("Compose file; later files override earlier ones.", "file"),
