@@ -89,8 +89,8 @@ struct Reload: Command {
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.path(of: instance)
-        // Reject a managed workload unless it is selected by path. `mesh apply` passes the path of the runner's copy once it has
-        // updated that copy.
+        // Reject a managed workload unless it is selected by its config file's path. `mesh apply` selects it that way, after
+        // updating the runner's copy of the file.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw CommandError(
@@ -142,9 +142,9 @@ struct Reload: Command {
 }
 
 extension CompiledConfiguration {
-    /// Returns this configuration, with the running values of the keys that need a restart to change and that the file omits.
-    /// Keys that grant permissions are never carried over, so removing a line from the file revokes the permission. Permissions
-    /// granted by flags are added again afterwards (see `LaunchFlags`).
+    /// Returns this configuration merged with the running one. A key keeps its running value if the file omits it and changing it
+    /// needs a restart. Keys that grant permissions are never carried over, so removing a line from the file revokes the
+    /// permission. Permissions granted by flags are added again afterwards (see `LaunchFlags`).
     func merged(_ running: WorkloadConfiguration?) -> WorkloadConfiguration {
         guard let running else { return configuration }
         var merged = configuration

@@ -110,7 +110,7 @@ struct WrittenLineCounts {
         }
     }
 
-    /// Nil if no running sidecar knows the count.
+    /// Returns the number of lines that the series' sidecar has written, or nil if no running sidecar reports it.
     func count(of series: RecordSeries) -> Int? { counts[String(series.instance.prefix(16))] }
 
     func isRunning(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }

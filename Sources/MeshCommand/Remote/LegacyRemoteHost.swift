@@ -40,7 +40,8 @@ struct LegacyRemoteHost {
         return 0
     }
 
-    /// Returns the server's output, starting at the first line that opens a JSON object, or nil if no line does.
+    /// Runs a command, and returns its first output line that starts with `{` as JSON, together with the following lines. Returns
+    /// nil if there is no such line, or if it isn't valid JSON.
     private func json(of words: [String]) -> (value: JSON, rest: [Substring])? {
         let bytes: [UInt8] = ChildProcess(words).output(upTo: 64 << 20)?.bytes ?? []
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n").drop { !$0.hasPrefix("{") }

@@ -16,14 +16,14 @@ struct RemoteCommand {
     /// The environment variable that tells a remote command to exit when its ssh connection closes.
     private static let tiedVariable = "MESH_ENDS_WITH_SSH"
 
-    /// Whether another machine has sent this command. `exitOnDisconnect` clears the variable.
+    /// Whether another machine has sent this command. The value is cached, because `exitOnDisconnect` unsets `tiedVariable`.
     static let isReceived: Bool = getenv(tiedVariable) != nil
 
     let host: SSHHost
     let words: [String]
 
-    /// Runs the command remotely, and exits. Returns only for commands that must run locally, and that invoke other commands for
-    /// their remote work.
+    /// Runs the command on the remote machine, and exits. Returns instead if the command must run locally, as `mesh cp`, `mesh
+    /// completion` and `mesh help` do.
     func run(_ command: any ParsableCommand) throws {
         try RemoteCommand.requireUTF8Arguments()
         if let restart = command as? Restart, let project = try ProjectNames(.current()),
@@ -231,7 +231,7 @@ struct RemoteCommand {
         let end: Int32 = mesh_pidfd_open(parent)
         guard end >= 0 else { return }
         defer { close(end) }
-        // The watcher mustn't be a child, because `run` becomes a launcher, which waits for all its children.
+        // Detach the watching process, because `mesh run` replaces this process with a launcher, which waits for all its children.
         ChildProcess.forkDetached {
             var sources: [Poll.Source] = [Poll.Source(STDOUT_FILENO, events: 0), .input(end)]
             if Poll.wait(for: &sources) == .ready, Poll.events(of: .input(end)) == 0 { kill(parent, SIGHUP) }

@@ -23,8 +23,8 @@ struct RemoteProject {
         let files = try AppliedFiles(
             request.files, trustDomain: nil, selection: request.selectionWithOverrides, isForOtherHost: true)
         self.files = files
-        // Reject unsupported services before sending. Their files wouldn't be sent, and a host on release 0.3.0 would delete its
-        // copies before rejecting them too.
+        // Reject unsupported services before sending. The files of such services wouldn't be sent, and a host on release 0.3.0
+        // would delete its copies of them before it rejects the project.
         if request.installsFiles { try files.compose?.validate(isForOtherHost: true) }
         var sender = try ProjectSender(
             files.workloads, compose: files.compose,

@@ -15,7 +15,7 @@ struct SSHHost {
     private let program: String
     var options: [String] = []
 
-    /// Returns the host that `MESH_HOST` names, or nil if the variable isn't set.
+    /// Returns the host that `MESH_HOST` names, or nil if the variable is unset or empty.
     static func fromEnvironment() throws(CommandError) -> SSHHost? {
         guard let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty else { return nil }
         guard text.hasPrefix("ssh://") else {
@@ -64,8 +64,8 @@ struct SSHHost {
             + ["--", name]
     }
 
-    /// A shell script that decodes arguments produced by `encoded`, and runs the first as a script. It contains no character that
-    /// any shell treats specially inside single quotes.
+    /// A shell script that decodes arguments produced by `shellEncoded`, and runs the first as a script. The decoder contains no
+    /// character that any shell treats specially inside single quotes.
     private static let decoder: String =
         #"for w do w=$(printf %bx "$w"); shift; set -- "$@" "${w%x}"; done; w=$1; shift; eval "$w""#
 
@@ -90,8 +90,8 @@ struct SSHHost {
         return "'\(parts.joined())'"
     }
 
-    /// Returns the ssh command line that runs mesh on the remote host. A wrapping `sh` converts death by a signal to an exit
-    /// code, which ssh passes on, and survives Ctrl-C, which the program may handle.
+    /// Returns the ssh command line that runs mesh on the remote host. mesh is wrapped in `sh`, which converts death by a signal
+    /// to an exit code that ssh can pass on. The wrapper survives Ctrl-C, because the program may handle that signal.
     ///
     /// - Parameters:
     ///   - marksOutput: whether to print `marker` before mesh's output.

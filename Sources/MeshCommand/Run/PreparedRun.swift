@@ -1,7 +1,7 @@
 // The last step of `mesh run`: this process either becomes the launcher, or relays the program's streams from another host.
 //
 // With `MESH_HOST`, a first ssh connection sends the project and saves this value. A second connection, which has the terminal,
-// runs it.
+// executes the saved run.
 
 import AgentLogic
 import Applications
@@ -41,7 +41,7 @@ struct PreparedRun {
         self.directories = directories
     }
 
-    /// Loads the run that this host's agent has received from another host. Returns nil if no agent started this process.
+    /// Loads the run that this host's agent has received from another host. Returns nil if no agent passed a spec to this process.
     init?(sentWith command: [String], directories: MeshDirectories) throws {
         guard let file = getenv(ExecSession.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
             return nil
@@ -177,8 +177,8 @@ struct PreparedRun {
         }
     }
 
-    /// Returns whether the run mounts the bind mount's volume rather than `path`. As with `up`, a non-empty directory of another
-    /// application release replaces the volume.
+    /// Returns whether the run mounts the bind mount's volume rather than `path`. As with `up`, a local `path` is used instead if
+    /// it has files and isn't the directory that the volume links to.
     private func usesVolume(of mount: Mount, for path: String) -> Bool {
         let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
         guard FileStatus(volume.directory) != nil else { return false }
@@ -200,7 +200,8 @@ struct PreparedRun {
             }
             var mount: Mount? = found.first { $0.path == path } ?? found.first
             mount?.program = ""
-            // Clear the path, so that the launcher uses the archive instead of the directory on the host that applied it.
+            // Clear the path, so that the launcher uses the project directory's archive. The path is valid only on the host that
+            // applied the project.
             mount?.files?.path = ""
             return mount
         }

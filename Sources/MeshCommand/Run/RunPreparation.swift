@@ -23,7 +23,8 @@ final class RunPreparation: ProjectSource {
         project = try RunPreparation.project(for: request, receiver)
     }
 
-    /// Returns the compose project that defines the service, read with the service's profiles enabled.
+    /// Returns the compose project that defines the service, read with the service's profiles enabled. Returns nil if there is
+    /// none, or throws if the request needs a compose file.
     static func project(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws -> RequestedProject? {
         let found: RequestedProject? = try findProject(for: given, receiver)
         guard found != nil || !given.has(.compose) && !given.changesService else {

@@ -1,6 +1,7 @@
 // Implements `mesh cp` by piping between the local tar and a `FileTransfer`, which `mesh exec` runs in the workload on any host.
 //
-// The stream passes through a `TarFilter`, because a workload controls its files and, under an earlier release, its own tar.
+// The stream passes through a `TarFilter`, because a workload isn't trusted. A workload controls its files, and under an earlier
+// release also the tar program that packs them.
 
 import Glibc
 import HostSupport
@@ -40,7 +41,7 @@ struct FileCopy {
     private let title: (source: String, destination: String)
     var followsLink: Bool = false
     var keepsOwners: Bool = false
-    /// The value for `TarFilter.Options.hasBareNames` when the destination is a tar stream.
+    /// Whether a tar stream that is written to standard output uses `TarFilter.Options.hasBareNames`.
     var hasBareNames: Bool = false
     var execOptions: [String] = []
 

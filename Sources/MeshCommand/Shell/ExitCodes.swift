@@ -9,7 +9,7 @@ enum ExitCodes {
     /// The environment variable that tells a remote `mesh`, started over ssh, to use docker compose's exit codes.
     static let composeVariable: String = "MESH_EXITS_AS_COMPOSE"
 
-    /// Whether to use docker compose's exit codes, which are 1 for all of its own failures. Only the main thread uses this value.
+    /// Whether to exit with 1 for all of mesh's own failures, as docker compose does. Only the main thread uses this value.
     nonisolated(unsafe) static var followCompose: Bool = false
 
     /// Runs a command, prints its error, and returns its exit code.

@@ -10,7 +10,7 @@ struct KnownNames {
     /// The known workloads, each as `namespace/name`.
     private let names: Set<String>
 
-    /// Collects the workloads that run here or in guests, the local workloads' peers, and all that left records.
+    /// Collects the workloads that run here or in guests, the local workloads' peers, and the workloads that have flow records here.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
         var names = Set(StoredRecords.all(in: paths).map(\.workload))
         names.formUnion(GuestInstance.all(in: paths).map(\.workload.description))

@@ -10,8 +10,8 @@ enum LeadingOptions {
         "plan", "apply", "up", "down", "start", "pull", "build", "run",
     ]
 
-    /// Moves the leading options after a subcommand that reads compose files. For other subcommands, exports them as compose's
-    /// environment variables instead.
+    /// If the subcommand reads compose files, moves the leading options to after its name. For other subcommands, removes the
+    /// options, and exports them as compose's environment variables.
     static func normalized(in given: [String]) throws(CommandError) -> [String] {
         guard let first = given.first, first.hasPrefix("-"), !["-h", "--help", "--version"].contains(first),
             ComposeSubcommand.leadingOptions.contains(where: { option in

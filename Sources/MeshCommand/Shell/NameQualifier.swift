@@ -22,7 +22,8 @@ enum NameQualifier {
         command is any VolumeNamingCommand && name.map(BindPaths.isPath) == true
     }
 
-    /// Replaces unqualified names with `NAMESPACE/NAME`, and returns the new arguments and the command parsed from them.
+    /// Replaces unqualified names and bind mount paths with `NAMESPACE/NAME`, and returns the new arguments and the command
+    /// parsed from them.
     static func qualify(_ given: [String], of parsed: any ParsableCommand) throws -> (
         [String], any ParsableCommand
     ) {

@@ -53,7 +53,7 @@ extension SynchronousStateLog {
 }
 
 extension StateGroup {
-    /// Returns the replica group recorded in a workload's state files of this kind, in this host's trust domain.
+    /// Returns the replica group that a workload's state files of this kind must have in this host's trust domain.
     static func expected(
         of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
     ) throws(CommandError) -> StateGroup {

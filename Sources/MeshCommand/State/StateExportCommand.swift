@@ -27,8 +27,8 @@ struct StateExportCommand: Command {
 
     func makeOutput() throws -> CommandOutput {
         let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
-        // Verify that the directory holds a state store before locking it, because it may be any directory, and locking creates a
-        // file and restricts its mode.
+        // Verify that the directory holds a state store before locking it. The user may have named any directory, and locking
+        // creates a file in it and restricts the directory's mode.
         guard try StateReport(reading: slot).group != nil else {
             throw CommandError(
                 "\(slot) contains no readable state", fix: "see `mesh state verify \(subject)`",

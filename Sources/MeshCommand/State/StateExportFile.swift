@@ -3,7 +3,7 @@ import HostSupport
 import ReplicatedState
 import SystemIO
 
-/// An export file: newly created, private to its owner, and synced before success is reported.
+/// Reads and writes state export files. A written file is newly created, private to its owner, and synced to disk.
 enum StateExportFile {
     static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) } catch {

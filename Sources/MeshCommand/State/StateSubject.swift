@@ -33,8 +33,8 @@ struct StateSubject {
         return slots.map { "\(directory)/\($0)" }
     }
 
-    /// Returns the only replica directory. Directories with just a replica name and a lock, which a rejected launch leaves
-    /// behind, are ignored if another has data.
+    /// Returns the target's only replica directory, and throws if there are several. A rejected launch leaves a directory with
+    /// just a replica name and a lock; such a directory is ignored if another has data.
     func singleReplicaDirectory() throws(CommandError) -> String {
         var slots = try replicaDirectories()
         let written = slots.filter { slot in

@@ -74,8 +74,8 @@ enum DomainChange {
             }
         }
         unlink(paths.requestedKeyFile)
-        // Stop the node shared by all users, which has restarted in the meantime. Its next start makes the new trust bundle
-        // readable to them.
+        // Stop the node that all users share, because it has restarted in the meantime. At its next start, the node makes the new
+        // trust bundle readable to all users.
         if paths.domain != paths.state { stopNode(paths) }
     }
 }

@@ -1,5 +1,5 @@
-// Finds the connections that a change of the trust bundle or of the issuer's root would cut, by querying this host's instances
-// about themselves and their session peers.
+// Finds the connections that would be cut by a new trust bundle, or by a new root for the issuer. The input is each local
+// instance's report on its own certificate and on those of its peers.
 
 import HostClient
 import HostSupport

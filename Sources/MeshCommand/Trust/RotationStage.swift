@@ -1,11 +1,10 @@
-// A trust domain's root is rotated in three stages, so that nobody ever holds a certificate that someone else doesn't trust
-// yet, or no longer trusts:
+// A trust domain's root is rotated in three stages, so that every certificate in use is trusted by all sidecars at all times:
 //
 //     add      the bundle holds the old and the new root           every sidecar gets the bundle
 //     sign     the new root signs the issuers' certificates        every sidecar gets a leaf under it
 //     remove   the bundle holds only the new root
 //
-// A stage may start once the previous one has reached everyone, which the stage's dry run checks.
+// A stage may start once the previous one has reached every sidecar. Each stage's dry run checks that.
 
 import HostClient
 import Identity

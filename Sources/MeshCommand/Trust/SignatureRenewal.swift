@@ -1,5 +1,5 @@
-// Deployment orders and policies are valid only while their signing keys are. Before such a key becomes invalid they are signed
-// again, so that hosts still accept them after a restart. Running workloads aren't affected.
+// Re-signs deployment orders and policies before their signing keys become invalid, so that hosts still accept them after a
+// restart. Running workloads aren't affected.
 
 import AgentLogic
 import Glibc
@@ -66,8 +66,8 @@ enum SignatureRenewal {
         runner.wait(deadline: deadline) { (try? hosts.allHosts().count) ?? 0 >= 2 }
     }
 
-    /// Returns the operator keys that have signed deployment orders, but that neither their certificates nor any host attribute
-    /// to a host.
+    /// Returns the ids of the operator keys that have signed deployment orders, but whose host is unknown. Such a key's
+    /// certificate names no host, and none of `hosts` claims the key.
     static func unattributedKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
         guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths)

@@ -72,7 +72,7 @@ struct TrustInstall: Command {
                 fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
-        // Check whether this root is already trusted here, because peers that trust the current roots may still have to learn of it.
+        // Run the dry run for the issuer's root only if this host already trusts that root. Peers may not have received it yet.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.all(in: paths)
         // If the trust bundle has a single root, accept peers with any bundle number, because older bundles may contain that root too.

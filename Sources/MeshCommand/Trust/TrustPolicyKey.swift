@@ -50,7 +50,7 @@ struct TrustPolicyKey: Command {
         return try saveCertificate(certificate, files.bundle, paths)
     }
 
-    /// Certifies the same key again, with the root on this host.
+    /// Certifies this host's policy key for 365 days with the root on this host. The key is created if it is missing or was revoked.
     static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(

@@ -49,8 +49,8 @@ struct TrustRequestCommand: Command {
                 """)
     }
 
-    /// Returns this host's existing issuer key, by which the host with the root recognizes it and keeps renewing it. Returns nil
-    /// if a new key is needed, as for a removed host.
+    /// Returns this host's existing issuer key, or nil if a new key is needed, as for a removed host. Reusing the key lets the
+    /// host with the root recognize this host and keep renewing its certificate.
     private static func reusableIssuerKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
         guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,

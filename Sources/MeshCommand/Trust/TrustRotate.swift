@@ -45,13 +45,14 @@ struct RotationOptions: ParsableArguments {
         return root
     }
 
-    /// Checks a rotation stage against the local workloads. None is checked if the root is stored elsewhere, because they aren't
-    /// affected then.
+    /// Checks a rotation stage against the local workloads. With `--root`, no workload is checked, because the stage then changes
+    /// only that directory.
     func dryRun(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
         try rehearsal.preflightReport(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
-    /// Signs again the policy and deployment orders that depend on a root being removed, using keys certified by `roots`.
+    /// Re-signs the policy and the deployment orders whose keys aren't certified by one of `roots`, because the other roots will
+    /// be removed.
     func signAgain(under roots: [Certificate]) throws {
         guard let files = try TrustFiles(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {

@@ -42,7 +42,7 @@ struct TrustRotateAdd: Command {
                 serial: try KeyFiles.randomSerial())
             following = try bundle.successor(roots: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
-        // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
+        // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
         return try options.finishStage(

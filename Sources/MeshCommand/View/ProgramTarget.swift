@@ -19,8 +19,8 @@ struct ProgramTarget {
 }
 
 extension ProgramTarget {
-    /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, because a current
-    /// instance runs here or none runs anywhere.
+    /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, because an up-to-date
+    /// instance runs here, or because no other host runs one.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
         if options.host == nil, let local = try? Instance.named(name, in: paths),
             options.local || !ProgramTarget.isReplaced(local, calledBy: name, paths)
@@ -109,7 +109,7 @@ extension ProgramTarget {
         }
     }
 
-    /// Throws if `--host` names another host, because this host must not be used in its place.
+    /// Prints the view's warning, and throws if `--host` names another host. The command must not fall back on this host in that case.
     private static func rejectLocalFallback(unless view: DomainView, _ name: String) throws(CommandError) {
         StandardError.write(view.warning)
         guard view.includesOwn else {

@@ -14,7 +14,8 @@ struct RemoteProgram {
     private let terminal: CallersTerminal?
     private let signals: Int32
     private var hasInput: Bool
-    /// The pending offer of standard input, which is consumed only if the program reads it. Nil once the program has read.
+    /// Standard input that is offered to the program, and consumed only if the program reads it. Nil if nothing is offered, or
+    /// once the program has read.
     private var offer: InputOffer?
     private var credit = ProgramFrame.window
 
@@ -70,8 +71,8 @@ struct RemoteProgram {
                     return status
                 }
             }
-            // Send errors are ignored here. A broken link is detected when reading, after the program's exit status if that has
-            // arrived.
+            // Ignore send errors here. The next read detects a broken link, but first returns the program's exit status if that
+            // has arrived.
             if polled[1].isReady { forwardSignals() }
             if polled[2].isReady { forwardInput() }
         }

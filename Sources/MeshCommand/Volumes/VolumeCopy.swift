@@ -49,7 +49,7 @@ struct VolumeCopy: Command {
     }
 
     /// Waits until a host with a copy has the group's images. That host also fetches them in the background, but a user may shut
-    /// down the home host right after this command. Only an operator can make the request.
+    /// down the home host right after this command. Does nothing unless this host may operate the group.
     ///
     /// - Returns: an error message if the host isn't ready to run the group.
     private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
