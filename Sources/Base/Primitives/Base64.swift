@@ -14,7 +14,7 @@ package enum Base64 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Ignores white space. Returns nil if the text isn't Base64.
+    /// Decodes Base64 text, ignoring white space. Returns nil if the text is invalid.
     package static func decode(_ text: String) -> [UInt8]? {
         var bytes: [UInt8] = []
         var held: UInt32 = 0

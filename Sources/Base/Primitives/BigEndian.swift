@@ -1,7 +1,7 @@
 // Big-endian numbers, as used on the wire and in files.
 
 extension UnsafeRawBufferPointer {
-    /// Reads the big-endian integer at `offset`. The caller must ensure that it lies within the buffer.
+    /// Reads the big-endian integer at `offset`. Traps unless the integer lies within the buffer.
     @inlinable
     package func bigEndian<T: FixedWidthInteger>(at offset: Int, as type: T.Type) -> T {
         precondition(offset >= 0 && offset <= count - MemoryLayout<T>.size)

@@ -1,7 +1,7 @@
 /// Stores a large value on the heap, with copy-on-write semantics.
 ///
 /// Copying a struct retains each of its strings and arrays, and the compiler emits that code for every type that contains the
-/// struct. This type is public so that other modules can specialize it, like `TimerQueue`.
+/// struct. A boxed struct needs only one retain. This type is public so that other modules can specialize it.
 @propertyWrapper
 public struct Boxed<Value> {
     @usableFromInline final class Storage {

@@ -7,7 +7,7 @@
 //   optional, but must be valid   `if fields.has(2) { … try fields.text(2) }`
 //   ignored if invalid            `fields[2]?.asText`, or `try? fields.port(2)`
 
-/// The fields of a CBOR map or array. Unknown fields are ignored, but a map retains them, so that they survive re-encoding.
+/// The fields of a CBOR map or array. Unknown fields are ignored when reading. Those of a map are retained and survive re-encoding.
 package struct CBORFields: Sendable {
     /// The fields, if the structure is a map.
     package private(set) var pairs: [CBOR.Pair] = []

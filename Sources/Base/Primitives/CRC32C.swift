@@ -2,6 +2,8 @@
 ///
 /// It is computed eight bytes at a time, by eight tables (Kounavis and Berry 2005: slicing by 8).
 package enum CRC32C {
+    /// Returns the checksum of `bytes`.
+    ///
     /// - Parameter prefix: the checksum of the preceding data, so that a checksum can be computed incrementally; zero at the start.
     package static func checksum(_ bytes: UnsafeRawBufferPointer, after prefix: UInt32 = 0) -> UInt32 {
         tables.withUnsafeBufferPointer { tables in

@@ -1,8 +1,8 @@
-/// Parses durations such as `1m30s`. Docker, systemd and policies share this grammar, and differ in their units and limits.
+/// Parses durations such as `1m30s`. Docker, systemd and mesh's policies all use this grammar, with different units and limits.
 package enum DurationText {
-    /// Returns the milliseconds, or nil if the text isn't a sequence of numbers with units. Spaces are ignored.
+    /// Returns the duration in milliseconds, or nil if the text isn't a sequence of numbers with units. Spaces are ignored.
     ///
-    /// - Parameter units: the milliseconds of each unit. The empty name allows a number without a unit.
+    /// - Parameter units: the milliseconds of each unit, by name. An entry with an empty name allows a number without a unit.
     package static func milliseconds(_ text: String, units: [String: Double]) -> Double? {
         var rest: Substring = text.filter { $0 != " " }[...]
         var total: Double = 0

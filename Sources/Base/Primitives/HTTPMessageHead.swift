@@ -13,6 +13,8 @@ package struct HTTPMessageHead: Equatable, Sendable {
     package private(set) var hasMalformedField = false
     private let words: [ArraySlice<UInt8>]
 
+    /// Parses a message head.
+    ///
     /// - Parameter bytes: the message's bytes before the first empty line.
     package init(parsing bytes: [UInt8]) {
         let lines = bytes.split { $0 == UInt8(ascii: "\r") || $0 == UInt8(ascii: "\n") }

@@ -1,5 +1,4 @@
-/// The namespace for limits, which higher-level modules extend with their own. Each limit is tested at its value and one past it;
-/// a full queue rejects new entries.
+/// The namespace for limits, which higher-level modules extend with their own.
 package enum Limits {
     /// The maximum nesting depth below the outermost item of a CBOR encoding.
     package static let cborDepthMaximum = 8

@@ -1,8 +1,8 @@
-/// The result of a command for one workload or volume.
+/// The result of a command for one workload or volume, in two wordings.
 ///
-/// Scripts may compare the member `outcome` of a command's JSON output, so that member keeps its released wording.
+/// Scripts may compare the member `outcome` of a command's JSON output, so that wording must stay as it was released.
 package struct OutcomeText: Hashable, Sendable, ExpressibleByStringInterpolation {
-    /// The wording for people.
+    /// The wording in human-readable output.
     package let text: String
     /// The wording of the JSON member `outcome`.
     package let json: String

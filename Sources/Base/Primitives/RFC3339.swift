@@ -44,7 +44,8 @@ extension WallTime {
 }
 
 extension WallTime {
-    /// Parses an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`) into seconds since 1970. Returns nil for any other format.
+    /// Parses an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`) into seconds since 1970, ignoring any fraction. Returns nil if
+    /// the text can't be parsed.
     package static func seconds(rfc3339 text: String) -> Int? {
         let bytes = Array(text.utf8)
         guard bytes.count >= 20, bytes.last == UInt8(ascii: "Z"), bytes[4] == UInt8(ascii: "-"),

@@ -1,5 +1,4 @@
-// Subsequence search that avoids the standard library's string processing, which would link its regular expression engine into
-// every process that uses it.
+// Subsequence search. The standard library's equivalent would link its regular expression engine into every program that uses it.
 
 extension Collection where Element: Equatable {
     /// The first occurrence of `part`. Takes O(`part` × `self`) time, so use it for short parts.

@@ -32,7 +32,7 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
         @inlinable package static func < (left: Duration, right: Duration) -> Bool {
             left.nanoseconds < right.nanoseconds
         }
-        /// Saturates instead of overflowing.
+        /// Adds two durations, saturating instead of overflowing.
         @inlinable package static func + (left: Duration, right: Duration) -> Duration {
             let (sum, over) = left.nanoseconds.addingReportingOverflow(right.nanoseconds)
             return Duration(nanoseconds: over ? .max : sum)
@@ -65,7 +65,7 @@ package struct WallTime: Hashable, Comparable, Sendable {
 
     @inlinable package var seconds: Int64 { milliseconds / 1000 }
 
-    /// Saturates instead of overflowing.
+    /// Adds a duration to a time, saturating instead of overflowing.
     @inlinable package static func + (time: WallTime, duration: MonotonicTime.Duration) -> WallTime {
         let (sum, over) = time.milliseconds.addingReportingOverflow(Int64(duration.milliseconds))
         return WallTime(milliseconds: over ? .max : sum)

@@ -1,8 +1,8 @@
 /// A priority queue of named deadlines, with the earliest first. Setting a name again moves its deadline. A moved or removed
 /// entry stays in the heap, and is skipped when it reaches the top.
 ///
-/// The type is public, and so uses none of the package's own types, because only then can another module specialize it for its
-/// own `Name`.
+/// The type is public, because only then can another module specialize it for its own `Name`. A public type can't use the
+/// package's internal types, so `Time` is generic too.
 public struct TimerQueue<Name: Hashable, Time: Comparable> {
     @usableFromInline var heap: [(time: Time, name: Name)] = []
     @usableFromInline var deadlines: [Name: Time] = [:]

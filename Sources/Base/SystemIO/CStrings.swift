@@ -7,6 +7,8 @@ package struct CStrings {
 
     package init(_ strings: [String]) { self.init(copies: strings.map { strdup($0) }) }
 
+    /// Takes ownership of C strings.
+    ///
     /// - Parameter copies: strings allocated by strdup(3), which `free()` releases.
     package init(copies: [UnsafeMutablePointer<CChar>?]) {
         count = copies.count

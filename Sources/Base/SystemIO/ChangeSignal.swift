@@ -17,10 +17,10 @@ package final class ChangeSignal {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// Watches the entries of each directory. For a file or a missing path, the nearest directory above it is watched, so call
-    /// this again after each change, before reading the paths.
+    /// Watches the entries of each directory. For a file or a missing path, the nearest directory above it is watched instead.
+    /// Call this again after each change, before reading the paths, because a missing directory may have appeared.
     ///
-    /// - Returns: false if a path couldn't be watched.
+    /// - Returns: false if a path couldn't be watched, in which case the remaining paths are skipped.
     package func watch(_ paths: [String]) -> Bool {
         paths.allSatisfy { path in
             var directory: Substring = path[...]

@@ -19,7 +19,7 @@ extension ChildProcess {
         _exit(body())
     }
 
-    /// Runs `body` in a double-forked orphan process, which the caller needn't reap. Returns false with errno set if the first
+    /// Runs `body` in a double-forked orphan process, which this process needn't reap. Returns false with errno set if the first
     /// fork fails.
     @discardableResult
     package static func forkDetached(inNewSession: Bool = false, _ body: () -> Int32) -> Bool {

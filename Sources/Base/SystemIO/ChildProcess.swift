@@ -70,7 +70,8 @@ package struct ChildProcess {
         return code == 0 ? process : nil
     }
 
-    /// Starts the program with one standard stream connected to a pipe. The caller must close the returned end of the pipe.
+    /// Starts the program with the standard stream `stream` connected to a pipe. Returns nil on failure. The returned end of the
+    /// pipe must be closed after use.
     package func spawn(piping stream: Int32) -> (process: pid_t, pipe: Int32)? {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else { return nil }
@@ -87,7 +88,8 @@ package struct ChildProcess {
     /// Runs the program until it exits. Returns its wait status, or nil with errno set if it can't be started.
     package func run() -> Int32? { spawn().map { ChildProcess.wait(for: $0) } }
 
-    /// Runs the program until it exits, and returns its wait status and standard output. The output pipe is closed after `limit` bytes.
+    /// Runs the program until it exits, and returns its wait status and standard output, or nil if it can't be started. The
+    /// output pipe is closed after `limit` bytes.
     package func output(upTo limit: Int) -> (status: Int32, bytes: [UInt8])? {
         guard let (process, pipe) = spawn(piping: STDOUT_FILENO) else { return nil }
         let bytes: [UInt8] = FileBytes.read(pipe, upTo: limit) ?? []

@@ -6,7 +6,7 @@ extension MonotonicTime {
     package static func current() -> MonotonicTime { MonotonicTime(clock: CLOCK_BOOTTIME) }
 
     /// Returns the time on the clock that stops while the machine is suspended, as timeouts for local processes require. Never
-    /// compare it with `current()`.
+    /// compare the result with `current()`.
     package static func excludingSuspend() -> MonotonicTime { MonotonicTime(clock: CLOCK_MONOTONIC) }
 
     package static func millisecondsExcludingSuspend() -> Int {

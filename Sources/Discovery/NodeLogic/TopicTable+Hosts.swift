@@ -69,8 +69,8 @@ extension TopicTable {
         updateAnnouncedTopics(at: now.monotonic, effects: &effects)
     }
 
-    /// Whether the host has announced itself with a later certificate. Others still relay the announcement of its former node,
-    /// which may name an earlier release and earlier addresses.
+    /// Returns whether the host of `chain` has also announced itself with a later certificate. Other hosts may still relay an
+    /// announcement from before that host's node restarted, with an outdated release and addresses.
     private func isSuperseded(_ chain: AnnouncementStore.Chain) -> Bool {
         (store?.hostAnnouncements ?? []).contains { entry in
             guard entry.announcement.identity.subject == chain.leaf.contents.subject,
@@ -95,11 +95,11 @@ extension TopicTable {
             scheduleProbe(name, at: now.monotonic)
         }
         recordHost(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
-        // Persist the hosts on disconnection, because the host's last-seen time matters from now on.
+        // Persist the known hosts on disconnection, so that the time at which this host was last seen survives a restart.
         if !isLinked { persistKnownHosts(effects: &effects) }
     }
 
-    /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host is new or has changed.
+    /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host was added or has changed.
     @discardableResult
     private mutating func recordHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordSighting(host) == true else {
@@ -193,6 +193,6 @@ extension KnownHost {
 }
 
 extension Endpoint {
-    /// The placeholder endpoint in the announcement of a host that can't accept connections.
+    /// The unspecified endpoint that a host announces if it has no endpoint at which it accepts connections.
     package static let nowhere = Endpoint(IPAddress(v4: 0), JoinToken.Address.usualPort)
 }

@@ -20,7 +20,7 @@ import SidecarProtocol
 
 /// The topics that the domain's hosts listen to, and the topics that this host has announced to them.
 struct TopicSubscriptions: Sendable {
-    /// The instance that sent a host's latest announcement, and the topics whose announcements that host has been sent.
+    /// Another host's declared subscriptions: the node instance that declared them, and the topics already sent to that host.
     struct DeclaredTopics: Sendable {
         /// The instance ID in the host's latest announcement; nil before its first announcement.
         var instance: InstanceID?
@@ -80,7 +80,7 @@ extension TopicTable {
 
     // MARK: Other hosts' topics
 
-    /// Records that a new neighbour hasn't declared its topics. Such a neighbour is sent everything when it connects.
+    /// If a new neighbour hasn't declared its topics, records it as listening to all topics, and sets a deadline for the declaration.
     mutating func recordUndeclaredTopics(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime)
     {
         guard let host, listeners.neighbours[host] == nil else { return }
@@ -100,7 +100,7 @@ extension TopicTable {
         listening.heard[name] = TopicSubscriptions.DeclaredTopics(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // Skip neighbours that have already received these announcements through the updates that all hosts store.
+        // Skip neighbours that gossip with digests. They already store the announcements on every host's topics.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.usesDigests || needsFullUpdates($0)
         }.sorted { $0.number < $1.number }

@@ -97,7 +97,8 @@ extension TopicTable {
         }
     }
 
-    /// Sends everything again to a neighbour whose trusted roots have changed.
+    /// Sends the policy heads again to a neighbour whose trusted roots have changed, and all stored updates too, subject to a
+    /// rate limit.
     private mutating func resendFullState(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendOpeningMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
@@ -185,8 +186,8 @@ extension TopicTable {
         }
     }
 
-    /// Returns whether the neighbour is sent every update in full, because it doesn't support update ids. A neighbour that has
-    /// sent nothing yet is brought up to date after its first message.
+    /// Returns whether the neighbour is sent every update in full, because it doesn't support update IDs. Returns false while
+    /// this node still waits for the first message, which shows whether the neighbour supports them.
     func needsFullUpdates(_ neighbour: Neighbour) -> Bool {
         !updates.supportsUpdateIDs(neighbour) && updates.silent[neighbour] == nil
     }
@@ -228,8 +229,8 @@ extension TopicTable {
         effects.append(.tell(neighbour, .tombstone(burial.bytes)))
     }
 
-    /// Sends a certificate chain unless the neighbour already has it. A chain may be sent again after the record of sent chains
-    /// has overflowed.
+    /// Sends a certificate chain unless the neighbour is known to have it. The record of sent chains is cleared when it is full,
+    /// so a chain may be sent twice.
     mutating func sendToNeighbour(
         _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {

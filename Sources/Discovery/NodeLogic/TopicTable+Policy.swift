@@ -115,7 +115,8 @@ extension TopicTable {
             case .send(.client(let client), let message): effects.append(.send(client, .policy(message)))
             case .send(.neighbour(let neighbour), let message):
                 effects.append(.tell(neighbour, .policy(message)))
-            // No action is needed, because a node always reads immediately: it has no flow data that could delay reading.
+            // This event doesn't occur here. A node parses policies on its event loop, because it has no flow data that parsing
+            // could delay.
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))

@@ -91,7 +91,7 @@ extension TopicTable {
 
     /// Records the neighbour from which an instance's announcement came, as the route to that instance.
     mutating func recordRoute(of announcement: Announcement, from neighbour: Neighbour) {
-        // When the route table is full, remove the routes of all instances that the store no longer remembers.
+        // When the route table is full, remove the routes of the instances that the store has no record of.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
     }

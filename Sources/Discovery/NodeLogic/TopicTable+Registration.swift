@@ -25,7 +25,7 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
 }
 
 extension TopicTable {
-    /// Registers an instance atomically: either all of the registration is accepted or none of it.
+    /// Registers an instance. The whole registration is validated before any of its announcements is stored.
     mutating func register(
         _ request: NodeRegistration, from client: Client, at now: Now, effects: inout [Effect]
     ) throws(RegistrationRefusal) {
@@ -72,7 +72,7 @@ extension TopicTable {
     }
 
     /// Verifies and returns the registration's certificate chain. The chain is stored only if the instance has announcements,
-    /// because the store retains chains for the announcements signed under them.
+    /// because the store needs chains only to verify and forward announcements.
     private mutating func verifiedChain(
         of request: NodeRegistration, known: AnnouncementStore.Chain?, at now: Now
     ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
@@ -109,7 +109,7 @@ extension TopicTable {
         return (topics, new)
     }
 
-    /// The checks that must pass before any part of the registration is stored.
+    /// Runs the checks that must pass before a registration's announcements are stored, and returns its verified tombstone.
     private func validateRegistration(
         _ request: NodeRegistration, _ chain: AnnouncementStore.Chain, at now: Now
     ) throws(RegistrationRefusal) -> Tombstone {
@@ -153,7 +153,7 @@ extension TopicTable {
         return tombstone
     }
 
-    /// Publishes the tombstone that an instance sends when it shuts down. Its directory stays, because its process is still running.
+    /// Publishes the tombstone that an instance sends when it shuts down. The instance stays registered until its process exits.
     mutating func withdraw(
         _ tombstone: [UInt8], from client: Client, at now: Now, effects: inout [Effect]
     ) {

@@ -19,7 +19,8 @@ import SidecarProtocol
 extension TopicTable {
     // MARK: New neighbours
 
-    /// Sends this node's inventory checksums to a new neighbour. Returns whether the neighbour must be sent everything immediately.
+    /// Sends this node's inventory checksums to a new neighbour if its host name is known. Returns whether the neighbour must be
+    /// sent everything immediately.
     mutating func beginUpdates(_ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect])
         -> Bool
     {
@@ -30,7 +31,7 @@ extension TopicTable {
         return false
     }
 
-    /// Checks a neighbour's first message, and sends it everything if the message shows that it doesn't support update ids.
+    /// Sends a neighbour all stored updates if its first message shows that it doesn't support update IDs.
     mutating func checkFirstMessage(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
@@ -101,7 +102,7 @@ extension TopicTable {
 
     /// Handles a received update if it is a duplicate.
     ///
-    /// - Returns: false if the update is new, and the caller must process it.
+    /// - Returns: false if the update is new and still needs processing.
     mutating func handleIfDuplicate(
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
@@ -159,7 +160,7 @@ extension TopicTable {
             passToGossip(
                 .have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
         case .have(let ids):
-            // Drop the ids of updates that this node has seen but gossip no longer remembers, so that they aren't treated as missing.
+            // Drop the IDs of updates that this node has seen but `Gossip` has forgotten. `Gossip` would treat them as missing.
             let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
             passToGossip(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
@@ -181,8 +182,8 @@ extension TopicTable {
         }
     }
 
-    /// Adds a neighbour to gossip after its first inventory checksums, which show that it supports update ids, and sends it what
-    /// it lacks.
+    /// Adds a neighbour to gossip, and sends it the updates that it lacks. The neighbour's first inventory checksums, `sums`,
+    /// have shown that it supports update IDs.
     private mutating func addGossipPeer(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {
@@ -193,7 +194,8 @@ extension TopicTable {
         guard !wasTold else { return }
         guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
         let inventory = inventory(at: now)
-        // Send the updates in the neighbour's empty inventory parts directly, so that it needn't request them by id.
+        // A checksum of 0 means that the neighbour has no updates in that part of the inventory. Send those updates without
+        // waiting for a request.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
         for entry in globallyStoredEntries(at: now) where empty.contains(Inventory.part(of: entry.id)) {
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)

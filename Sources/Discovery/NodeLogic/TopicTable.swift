@@ -45,7 +45,7 @@ package struct TopicTable: Sendable {
         case trust(TrustBundle, DiscoveryKey)
         /// Restores the instance records that a previous node process saved. Sent after `trust`.
         case saved([SavedInstanceRecord])
-        /// Restores a saved signed policy. Sent after `trust`, and once for each policy if two conflict.
+        /// Restores a saved signed policy. Sent after `trust`, once for each policy in force.
         case savedPolicy([UInt8])
         /// Events of a connection to another host's node: it was established and authenticated, delivered a message, or closed.
         case neighbourCame(Neighbour, host: String? = nil)
@@ -79,9 +79,10 @@ package struct TopicTable: Sendable {
 
     package enum Effect: Hashable, Sendable {
         case send(Client, NodeMessage)
-        /// Append this `SavedInstanceRecord` record to the state for the next node process. The write completes before any later `send`.
+        /// Append this encoded `SavedInstanceRecord` to the file for the next node process. The write completes before any later
+        /// `send`.
         case persist([UInt8])
-        /// Persist this signed policy. A second policy of the same epoch is stored alongside the first.
+        /// Persist the policies that the table holds, because this signed policy has been added to them.
         case persistPolicy([UInt8])
         /// The instance has registered, or registered again: retain its directory, and watch its launcher process.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
@@ -96,9 +97,9 @@ package struct TopicTable: Sendable {
         case listen(HostTopicFilter)
         /// Probe whether the named host accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
-        /// Announce this host again, with these packed announcement ids of the hosts that it can't reach.
+        /// Announce this host again with a new list of unreachable hosts, given as the concatenated IDs of their latest announcements.
         case miss([UInt8])
-        /// Persist the known hosts, whose set or addresses have changed.
+        /// Persist this encoded list of known hosts.
         case persistHosts([UInt8])
         /// Persist the zone from this host's labels, for the next node process.
         case persistZone(Zone?)
@@ -110,9 +111,10 @@ package struct TopicTable: Sendable {
         case takeIssuer([UInt8])
         /// The neighbour reports whether it reached this host's port, and the endpoint at which it sees this host.
         case wasProbed(Neighbour, isReached: Bool, seenAt: Endpoint?)
-        /// Register the static key for which callers build their first handshake message to this client's instance.
+        /// Register this instance's static key, so that the node can recognize callers' first handshake messages and pass their
+        /// connections on.
         case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
-        /// Hand the incoming callback connection with this call number to this client.
+        /// When a callee connects back with this ID, hand the connection to this client.
         case awaits(Client, CallbackID)
         /// Relaying: the neighbour asks this node to relay calls to its callees, or reports whether it relays calls for this node.
         case relay(Neighbour, [RelayedCallee], isAll: Bool)
@@ -203,7 +205,9 @@ package struct TopicTable: Sendable {
     var passedCalls = RecentCallbackIDs()
     private var nextForgetting: MonotonicTime?
 
-    /// - Parameter ownUserID: the user that runs the node. Only this user or root may stop it.
+    /// Creates an empty table.
+    ///
+    /// - Parameter ownUserID: the user that runs the node. Only this user or root may stop or reconfigure the node, or invite hosts.
     package init(ownUserID: UInt32, capacity: NodeCapacity = NodeCapacity()) {
         self.ownUserID = ownUserID
         self.capacity = capacity
@@ -338,7 +342,7 @@ package struct TopicTable: Sendable {
 
     var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
 
-    /// Returns all records that the next node process needs, as a compacted replacement for the incrementally appended ones.
+    /// Returns the encoded records of all instances that have a tombstone, to replace the file of appended records.
     package func encodedInstanceRecords(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : SavedInstanceRecord(instance, memory, at: now).encoded()

@@ -28,7 +28,7 @@ extension Gossip {
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
-        // The caller handles inventory messages, because only it knows which updates are stored.
+        // Inventory messages are handled outside `Gossip`, which doesn't know which updates are stored.
         case .sums, .holds: break
         }
     }
@@ -40,7 +40,7 @@ extension Gossip {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
-            // If only one copy has arrived, ask this neighbour to push too, so that one failed sender doesn't delay the next update.
+            // If only one copy of the update has arrived, ask this neighbour to push future updates too, in case the one sender fails.
             if updates[index].copies < Limits.gossipCopiesWanted, nextGraft <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
@@ -86,7 +86,7 @@ extension Gossip {
         }
     }
 
-    /// Requests the missing updates that haven't been pushed, from one neighbour after another.
+    /// Requests the missing updates that are overdue. If a neighbour doesn't answer, the next neighbour that has the update is asked.
     private mutating func requestMissingUpdates(at now: MonotonicTime, effects: inout [Effect]) {
         var questions: [(position: Int, ids: [UpdateID])] = []
         var silent: UInt64 = 0
@@ -118,7 +118,7 @@ extension Gossip {
         }
     }
 
-    /// Picks one of the neighbours that hold an update. The choice varies by update, so that no neighbour has to answer all requests.
+    /// Returns the index of one of the neighbours in the bit mask `holders`. The choice varies by update, to spread the requests.
     private static func position(among holders: UInt64, by id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }

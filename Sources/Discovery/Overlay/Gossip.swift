@@ -47,9 +47,9 @@ package struct Gossip: Sendable {
         /// Whether new updates are pushed to this neighbour immediately, rather than listed in digests.
         var isPushedTo: Bool
         var faults = 0
-        /// The number of updates that the neighbour offered but didn't have when they were requested.
+        /// The number of times that the neighbour lacked a requested update that it had offered, since that last counted as a fault.
         var lacks = 0
-        /// The number of digests and requests from this neighbour in the current second.
+        /// The number of control messages from this neighbour in the current second.
         var words: UInt16 = 0
         var wordsSince: UInt32 = 0
     }
@@ -85,12 +85,14 @@ package struct Gossip: Sendable {
     var nextGraft = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
-    /// Whether new updates are pushed to all neighbours immediately, so that only renewals follow the tree. Intended for domains
-    /// of a few hundred nodes, which have few updates.
+    /// Whether updates other than renewals are pushed to all neighbours immediately, instead of along the tree. Intended for
+    /// domains of a few hundred nodes, which have few updates.
     private let hurries: Bool
     /// Whether gossip saves traffic by sending only digests to some neighbours.
     package private(set) var isSparing: Bool
 
+    /// Creates the gossip state.
+    ///
     /// - Parameter capacity: how many updates are remembered.
     package init(
         capacity: Int = Limits.gossipUpdatesMaximum, isSparing: Bool = true, hurries: Bool = false
@@ -104,7 +106,7 @@ package struct Gossip: Sendable {
     package mutating func setUsesDigests(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
-        // Push to only the first few neighbours. A neighbour for which digests are too slow will request pushes.
+        // With digests, push to only the first few neighbours. Other neighbours request pushes if digests are too slow for them.
         for index in peers.indices {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
@@ -120,7 +122,7 @@ package struct Gossip: Sendable {
 
     // MARK: Neighbours
 
-    /// Adds a neighbour. Returns false if there are too many, in which case the caller sends it every update.
+    /// Adds a neighbour. Returns false if there are too many; such a neighbour must be sent every update directly.
     package mutating func addNeighbour(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
         guard position(of: link) == nil else { return true }
         let isPushedTo = !isSparing || pushedNeighbourCount < Limits.gossipPushesMaximum
@@ -239,7 +241,7 @@ package struct Gossip: Sendable {
     package mutating func handleDuplicate(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
         guard let position = position(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
-            // The requested update is obsolete, so no other neighbour needs to be asked.
+            // If this node was missing the update, stop asking for it, because it has turned out to be obsolete.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
             if gaps[gap].asked == position { peers[position]?.cancelOneFault() }
             let knownBy = gaps.remove(at: gap).holders

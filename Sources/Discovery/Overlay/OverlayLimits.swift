@@ -8,10 +8,10 @@ extension Limits {
     /// The maximum numbers of candidate peers for new links, and of lost peers that are retried periodically.
     package static let overlayCandidatesMaximum = 30
     package static let overlayLostMaximum = 8
-    /// The intervals between drops of surplus links, and between retries of a lost node.
+    /// The interval between drops of surplus links, and the average interval between retries of a lost node.
     package static let overlayPartingDuration = MonotonicTime.Duration.seconds(1)
     package static let overlayLostDuration = MonotonicTime.Duration.seconds(30)
-    /// How long a dropped or unreachable node is excluded from selection.
+    /// How long a node is excluded from selection by default, for example after it has misbehaved.
     package static let overlayRefusalDuration = MonotonicTime.Duration.seconds(600)
     package static let overlayRefusedMaximum = 32
 
@@ -39,13 +39,14 @@ extension Limits {
     package static let gossipAnswerTimeout = MonotonicTime.Duration.milliseconds(1_000)
     /// The interval between inventory comparisons.
     package static let gossipComparisonDuration = MonotonicTime.Duration.seconds(30)
-    /// The interval between requests to be sent updates eagerly.
+    /// The minimum interval between this node's requests that a further neighbour push updates to it.
     package static let gossipGraftInterval = MonotonicTime.Duration.seconds(1)
     /// The number of faults after which a neighbour is replaced. Each good answer cancels one fault.
     package static let gossipFaultsMaximum = 8
     /// The number of offered but unavailable updates that count as one fault.
     package static let gossipLacksMaximum = 16
-    /// The interval between replacements, so that a local error doesn't disconnect this node from all neighbours.
+    /// The minimum interval between replacements of faulty neighbours, so that a local error doesn't disconnect this node from
+    /// all of them.
     package static let gossipReplacementDuration = MonotonicTime.Duration.seconds(10)
     /// The number of parts into which an inventory is divided.
     package static let inventoryParts = 16

@@ -6,7 +6,7 @@ import Primitives
 package typealias UpdateID = UInt64
 
 package enum OverlayMessage: Hashable, Sendable {
-    /// The sender has these updates. An empty list signals that the sender supports digests.
+    /// The sender has these updates.
     case have([UpdateID])
     /// Requests these updates, and pushes of new ones from now on.
     case want([UpdateID])

@@ -37,6 +37,8 @@ package struct PeerViews: Sendable {
     private let capacity: Int
     private let links: ClosedRange<Int>
 
+    /// Creates a selection without peers.
+    ///
     /// - Parameters:
     ///   - chance: a random seed, so that others can't predict the choice.
     ///   - capacity: the maximum number of candidates to retain.
@@ -58,7 +60,7 @@ package struct PeerViews: Sendable {
 
     // MARK: Peer events
 
-    /// Records that a node exists, as reported by itself or by another.
+    /// Adds a node as a candidate for new links. If the list is full, the node replaces a random candidate.
     package mutating func addCandidate(of peer: Peer) {
         guard !candidates.contains(peer) else { return }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }

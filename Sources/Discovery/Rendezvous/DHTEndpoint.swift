@@ -33,7 +33,7 @@ package struct DHTEndpoint: Hashable, Sendable {
         self.port = port
     }
 
-    /// Compares the addresses, ignoring the ports.
+    /// Returns whether both endpoints have the same address, whatever their ports.
     func hasAddress(of other: DHTEndpoint) -> Bool {
         high == other.high && low == other.low && isIPv4 == other.isIPv4
     }
@@ -66,8 +66,8 @@ package struct DHTEndpoint: Hashable, Sendable {
         return high >> 57 == 0x7E || high >> 54 == 0x3FA ? .localNetwork : .everywhere
     }
 
-    /// Returns whether a node at this endpoint may refer this host to `other`. Outside nodes must not direct this host to
-    /// addresses on its own networks.
+    /// Returns whether to follow a referral to `other` from a node at this endpoint. The referred address must be at least as
+    /// public, so that outside nodes can't direct this host to its own networks.
     func mayRefer(_ other: DHTEndpoint) -> Bool {
         guard let scope, let named = other.scope else { return false }
         return named >= scope

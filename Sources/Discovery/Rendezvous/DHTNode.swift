@@ -16,7 +16,7 @@ import Primitives
 package struct DHTNode: Sendable {
     package enum Effect: Hashable, Sendable {
         case send([UInt8], to: DHTEndpoint)
-        /// A single node has returned these endpoints.
+        /// A single response has listed these endpoints as peers under the key.
         case found([DHTEndpoint], under: DHTKey)
         case ended(DHTKey, SearchOutcome)
     }
@@ -67,6 +67,8 @@ package struct DHTNode: Sendable {
     private var allowance = TokenBucket(
         burst: RendezvousLimits.questionsBurst, perSecond: RendezvousLimits.questionsPerSecond)
 
+    /// Creates a node with the ID `key`.
+    ///
     /// - Parameter serves: whether this node answers other nodes' queries and stores their announcements.
     package init(_ key: DHTKey, serves: Bool = false, using numbers: inout some RandomNumberGenerator) {
         self.key = key
@@ -82,7 +84,7 @@ package struct DHTNode: Sendable {
     package var knownCount: Int { nodes.count }
     package var storedKeyCount: Int { store.keyCount }
 
-    /// Sets the bootstrap endpoints, which are used while no node is known.
+    /// Sets the bootstrap endpoints, which a search queries if too few nodes are known.
     package mutating func setBootstrapNodes(at entries: [DHTEndpoint]) {
         self.entries = Array(entries.filter { $0.scope != nil }.prefix(RendezvousLimits.entriesMaximum))
     }

@@ -34,7 +34,7 @@ struct DHTRoutingTable: Sendable {
         }
         guard hasRoom(for: contact, at: now) else { return }
         let bucket = own.commonBits(with: contact.key)
-        // Each address gets one entry; otherwise a host that answers under many keys could fill the table.
+        // Each address other than loopback gets one entry. Otherwise a host that answers under many keys could fill the table.
         let isLocal = contact.endpoint.scope == .ownHost
         entries.removeAll {
             $0.contact.key == contact.key || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)

@@ -124,7 +124,8 @@ struct DHTSearch: Sendable {
         answered += 1
         openEntries.remove(contact.endpoint)
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
-            // A node whose response has a different key than the one it was listed under is ranked by the key in its response.
+            // If the response has a different key than the candidate's entry, replace the entry, so that the node is ranked by
+            // its actual key.
             if candidates[index].contact.key == contact.key {
                 candidates[index].standing = .answered(token: token)
                 return

@@ -72,7 +72,8 @@ package struct FoundEndpoints: Sendable {
         guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
         if entry.standing == .tried {
             refused += 1
-            // Halve the address's report count, so that a malicious node can't raise its priority by repeating it.
+            // Halve the address's report count after a failed dial, so that a bad address loses priority even if a malicious node
+            // repeats it.
             entry.namings = (entry.namings + 1) / 2
         }
         if now - entry.named > FoundEndpoints.memory {

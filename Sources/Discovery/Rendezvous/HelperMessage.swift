@@ -2,9 +2,9 @@
 
 import Primitives
 
-/// A message to the DHT process, which knows neither names nor keys: its search targets are 20 opaque bytes.
+/// A message to the DHT process. That process learns no names or secrets: its search targets are 20 opaque bytes.
 package enum RendezvousRequest: Hashable, Sendable {
-    /// Sets the bootstrap endpoints, which are used while no DHT node is known.
+    /// Sets the bootstrap endpoints, which a search queries if too few DHT nodes are known.
     case begin(at: [DHTEndpoint])
     /// Searches for the peers that are announced under the key. If `port` isn't nil, also announces this host with that port.
     case search(DHTKey, port: UInt16?)
@@ -38,7 +38,7 @@ package enum RendezvousRequest: Hashable, Sendable {
 
 /// A message from the DHT process.
 package enum RendezvousReport: Hashable, Sendable {
-    /// A single DHT node has returned these endpoints.
+    /// A single DHT node's response has listed these endpoints as peers under the key.
     case found([DHTEndpoint], under: DHTKey)
     case ended(DHTKey, DHTNode.SearchOutcome)
     /// The nodes to bootstrap from next time, and the total number of known nodes.

@@ -13,6 +13,8 @@ package struct RendezvousWorker: Sendable {
     /// The outcomes of searches that have ended in only one address family so far.
     private var halves: [DHTKey: DHTNode.SearchOutcome] = [:]
 
+    /// Creates one DHT node for each address family.
+    ///
     /// - Parameter isIPv4: one entry for each address family in which this host has a socket: true for IPv4, false for IPv6.
     package init(_ isIPv4: [Bool], using numbers: inout some RandomNumberGenerator) {
         self.isIPv4 = isIPv4

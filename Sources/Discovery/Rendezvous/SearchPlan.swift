@@ -1,5 +1,5 @@
-// Schedules a host's DHT searches and announcements: soon if hosts are missing, then with growing pauses; otherwise only often
-// enough to keep the announcement alive.
+// Schedules a host's DHT searches, which also announce the host. While hosts are missing, searches start soon and then back off.
+// Otherwise they run only often enough to keep the announcement from expiring.
 
 import Primitives
 
@@ -16,7 +16,7 @@ package struct SearchPlan: Sendable {
 
     /// Records the end of a search, and schedules the next one.
     ///
-    /// - Parameter hasFailed: whether no DHT node answered.
+    /// - Parameter hasFailed: whether the search failed, for example because no DHT node answered.
     package mutating func searchFinished(hasFailed: Bool, at now: MonotonicTime) {
         guard isMissing || hasFailed else {
             next = now + SearchPlan.announcementDuration

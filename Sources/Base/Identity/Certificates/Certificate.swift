@@ -27,7 +27,7 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
 
 /// A signed certificate: its bytes and their parsed contents.
 ///
-/// An instance is only known to be well formed: `TrustBundle.verify` decides whether to trust it.
+/// Parsing checks only that the certificate is well formed. `TrustBundle.verify` decides whether to trust it.
 ///
 /// This is a class because sessions and announcements hold certificates and are copied for each flow, and each copy of a struct
 /// would have to retain all of its many fields.
@@ -38,7 +38,7 @@ package final class Certificate: Hashable, Sendable {
     package let encoded: [UInt8]
     /// The SHA-256 hash of `encoded`, by which announcements refer to the certificate.
     package let hash: [UInt8]
-    /// The subject's SPIFFE identity as text, in the form that is printed in records.
+    /// The subject's SPIFFE identity as text, or `spiffe://<trust domain>` if the certificate has no subject.
     package let subjectText: String
     private let signed: SignedBytes
 

@@ -23,7 +23,7 @@ package struct CertificateContents: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
             /// The digest is self-reported by the sidecar.
             case own = 0
-            /// The issuer vouches for the digest, which root's launcher computed from the file that it executed.
+            /// The issuer vouches for the digest, because a launcher running as root computed it from the file that it executed.
             case issuer = 1
         }
 
@@ -75,7 +75,8 @@ package struct CertificateContents: Hashable, Sendable {
     package var executable: Executable?
     /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
-    /// For a policy or operator's key: the key id of its host's issuer. Revoking that issuer revokes this key.
+    /// In a policy or operator key's certificate, the key ID of the issuer on the key's host. Revoking that issuer revokes this
+    /// key too.
     package var hostKeyID: [UInt8]?
 
     /// The `keyID` of the key that signed the certificate. Set when the contents are signed.
@@ -102,7 +103,7 @@ package struct CertificateContents: Hashable, Sendable {
         subject.map { SPIFFEIdentity(trustDomain: trustDomain, subject: $0) }
     }
 
-    /// Returns the signed certificate. Throws if the contents are invalid, so that no reader would accept them.
+    /// Returns the signed certificate. Throws if the contents are invalid or too large.
     package func signed(by issuer: SigningKeyPair) throws(CertificateError) -> Certificate {
         var contents = self
         contents.issuerKeyID = issuer.publicKey.keyID
@@ -130,9 +131,9 @@ extension CertificateContents {
         static let executable: UInt64 = 14
         static let issuerKeyID: UInt64 = 15
         static let names: UInt64 = 16
-        /// A non-critical field: a reader that doesn't know it still has the script's own digest.
+        /// A non-critical field. A reader that skips the interpreter still gets the digest of the script itself.
         static let interpreter: UInt64 = 70
-        /// A non-critical field: earlier releases don't need it, because they are notified of each revoked key individually.
+        /// A non-critical field. Earlier releases can skip it, because policies also revoke each of a host's keys individually.
         static let hostKeyID: UInt64 = 72
     }
 
@@ -202,7 +203,7 @@ extension CertificateContents {
 // MARK: - Reading the fields
 
 extension CertificateContents {
-    /// Parses a certificate's subject: either an identity, or `spiffe://<trust domain>` for a root.
+    /// Parses a certificate's subject: either an identity, or `spiffe://<trust domain>` for a root, policy key or operator key.
     private static func subject(
         _ text: String
     ) throws(CBORError) -> (trustDomain: String, subject: SPIFFEIdentity.Subject?) {

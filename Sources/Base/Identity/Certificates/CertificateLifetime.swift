@@ -8,6 +8,8 @@ package struct CertificateLifetime: Hashable, Sendable {
     package let begin: WallTime
     package let end: WallTime
 
+    /// Creates the lifetime of `certificate`.
+    ///
     /// - Parameter end: the expiry of the certificate's chain, which applies if it is earlier than the certificate's own.
     package init(of certificate: Certificate, end: WallTime? = nil) {
         self.end = min(end ?? certificate.notAfter, certificate.notAfter)
@@ -18,13 +20,13 @@ package struct CertificateLifetime: Hashable, Sendable {
     /// The midpoint of the lifetime, at which the certificate is renewed. That leaves the second half for retrying a failed renewal.
     package var midpoint: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
-    /// The time from which any manager may renew the certificate. Until then only the root that signed it does, because hosts of
-    /// earlier releases are sure to know that root.
+    /// The time from which any manager may renew the certificate: 58 % of its lifetime. Until then, other managers leave the
+    /// renewal to the root that signed it, because hosts of earlier releases are sure to know that root.
     package var renewalByAnyManagerTime: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * 58)
     }
 
-    /// The time at which a missing renewal raises an alarm.
+    /// The time from which the renewal counts as overdue: 66 % of the lifetime.
     package var alarmTime: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * CertificateLifetime.alarmPercent)
     }
@@ -58,7 +60,7 @@ package struct CertificateLifetime: Hashable, Sendable {
 }
 
 extension WallTime {
-    /// Returns the time until `end`, or zero if `end` isn't later. The result is capped, because millennia would overflow as
+    /// Returns the time until `end`, or zero if `end` isn't later. The result is capped at about 139 years, so that it fits in
     /// nanoseconds.
     package func duration(until end: WallTime) -> MonotonicTime.Duration {
         let (left, over) = end.milliseconds.subtractingReportingOverflow(milliseconds)
@@ -71,6 +73,6 @@ extension Int {
 }
 
 extension Limits {
-    /// The shortest delay between attempts to renew a certificate; short lifetimes are for tests.
+    /// The shortest delay between attempts to renew a certificate. Only the very short lifetimes of tests reach it.
     package static let renewalRetryMinimum = MonotonicTime.Duration.milliseconds(100)
 }

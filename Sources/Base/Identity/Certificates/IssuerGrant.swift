@@ -2,8 +2,8 @@
 
 import Primitives
 
-/// Lets a user request certificates of `workload` while the granting process lives. Accepted only in system mode, and
-/// only from root: a launcher sends it before it becomes that user.
+/// Lets a user request certificates for `workload` while the granting process is running. A launcher that runs as root sends a
+/// grant before it switches to that user. The issuer accepts grants only from root, and only in system mode.
 package struct IssuerGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName
@@ -23,7 +23,7 @@ package struct IssuerGrant: Hashable, Sendable {
         ]).encoded()
     }
 
-    /// Decodes a grant. Returns nil if the message is something else, such as a certificate request.
+    /// Decodes a grant. Returns nil if the message is malformed or is something else, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
         guard let (kind, fields) = try? CBORFields.message(bytes), kind == IssuerGrant.kind else {
             return nil

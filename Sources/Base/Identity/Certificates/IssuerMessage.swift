@@ -41,7 +41,7 @@ package struct IssuerRequest: Hashable, Sendable {
     /// The interpreter, if the executable is a script.
     package var interpreter: ScriptInterpreter?
     package var labels: [String: String]
-    /// The number of the state directory (replica slot) that the requester has locked; nil for a workload without state.
+    /// The number of the replica slot whose data directory the requester has locked; nil for a workload without state.
     package var replicaSlot: UInt32?
 
     package init(
@@ -231,7 +231,7 @@ extension IssuerAnswer {
         return written.encoded()
     }
 
-    /// Parses an answer. `TrustBundle.verify` checks its subject and signer.
+    /// Parses an answer without verifying its certificates.
     package init(canonical bytes: [UInt8]) throws(IssuerMessageError) {
         do throws(CertificateError) {
             let read: VersionedFields

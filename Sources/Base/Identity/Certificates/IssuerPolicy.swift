@@ -5,7 +5,7 @@
 //   The kernel identifies the requesting user. An issuer serves its own user, who may use any workload name, because names aren't
 //   a security boundary within one user. In system mode (as root) it also serves users to whom a root launcher has granted a
 //   name, for as long as that launcher runs. If it serves all users of the host, a root-owned file assigns names to users
-//   (UserNames).
+//   (`UserWorkloadRules`).
 //
 //   An instance is live while a process that received a certificate for it is running. If an instance serves or has state, a
 //   second live instance of that name needs the same configuration, or `--join`, because callers and replicas treat them as
@@ -15,7 +15,7 @@
 //   A managed workload is updated one instance at a time, so two versions of one name run here for a while. Such an instance also
 //   joins, but still excludes other configurations.
 //
-//   A certificate's executable digest is self-reported by the requester (`self`), unless a root launcher's grant contains the
+//   A certificate's executable digest is self-reported by the requester (`own`), unless a root launcher's grant contains the
 //   same digest, in which case the issuer attests to it.
 //
 //   A workload whose name its launcher generated gets a certificate without the right to announce itself: it can make calls, but
@@ -201,8 +201,8 @@ package struct IssuerPolicy: Sendable {
         isSystem && grants.keys.contains { $0.userID == userID && $0.workload == workload }
     }
 
-    /// Returns the executable field for a certificate. The issuer attests to it only if a root launcher has reported what it
-    /// executes for another user, because that user's own processes, including the sidecar, could claim anything.
+    /// Returns the executable field for a certificate. The issuer attests to the digest only if a root launcher's grant for this
+    /// user names the same executable. The user's own processes, including the sidecar, could claim any digest.
     private func executable(
         of request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
     ) -> CertificateContents.Executable? {

@@ -1,14 +1,15 @@
-// A local trust domain, which is confined to one host and is created when mesh is first used on a machine.
+// A local trust domain, which is created when mesh is first used on a machine and keeps its root key on that host.
 
 import Primitives
 
-/// An issuer's keys and certificates: the domain's bundle, its own key, and in a local domain the root's.
+/// An issuer's keys and certificates: the domain's trust bundle and discovery key, the issuer's own key, and any root keys on
+/// this host.
 package struct IssuerDomain: Sendable {
     package var bundle: TrustBundle
     package var discoveryKey: DiscoveryKey
     package var issuerKey: SigningKeyPair
     package var issuerCertificate: Certificate
-    /// The root's key pair. Set only in a local domain; the root of any other domain stays offline.
+    /// The key pair of the domain's first root. Set only on the host that created a local domain.
     package var rootKey: SigningKeyPair?
     /// The root key pair of a host that has joined a domain. It may sign once the trust bundle admits it as a manager's root.
     package var managerKey: SigningKeyPair?
@@ -58,8 +59,8 @@ extension IssuerDomain {
     }
 
     /// Returns whether this host should renew its issuer certificate itself, which only a manager can do. Renewal is due at half
-    /// the lifetime, if the certificate isn't valid by this clock, or if its signing root is about to be forgotten. A manager
-    /// that joined the domain waits somewhat longer, so that the signing root can renew it first.
+    /// the lifetime, if the certificate isn't valid by this host's clock, or if the roster may soon drop the root that signed it.
+    /// A manager that joined the domain waits somewhat longer, so that the signing root can renew the certificate first.
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
         if bundle.roster.mayForgetRootSoon(issuerCertificate.issuerKeyID) { return true }
@@ -88,7 +89,8 @@ extension IssuerDomain {
 }
 
 extension WorkloadName {
-    /// Converts a host name to one DNS label: its first component in lower case, with invalid characters replaced by `-`.
+    /// Converts a host name to one DNS label: its first component in lower case, with invalid characters replaced by `-`. Returns
+    /// "host" if that leaves no valid label.
     package static func hostLabel(_ hostName: String) -> String {
         let first = hostName.lowercased().prefix { $0 != "." }
         var label = ""

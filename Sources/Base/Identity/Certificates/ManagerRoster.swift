@@ -56,7 +56,8 @@ package struct ManagerRoster: Hashable, Sendable {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 
-    /// Whether the root was removed, and two more replacements of managers could make the roster forget it.
+    /// Returns whether the root was removed and may soon be dropped from the roster, which two more replacements of managers
+    /// could fill.
     package func mayForgetRootSoon(_ root: [UInt8]) -> Bool {
         guard isRemoved(root) else { return false }
         // Replacing a manager adds a removal, an admission, and possibly a standby statement.
@@ -65,7 +66,8 @@ package struct ManagerRoster: Hashable, Sendable {
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
     }
 
-    /// Whether the root was admitted after the last removal. Guests that were attached to the lost manager may not know it yet.
+    /// Returns whether the root was admitted after the roster's last removal. Guests of the removed manager may not know such a
+    /// root yet.
     package func isAdmittedAfterLastRemoval(_ root: [UInt8]) -> Bool {
         guard let removal = statements.lastIndex(where: { $0.kind == .removal }),
             let admission = statements.firstIndex(where: { $0.admitsRoot && $0.subject == root })
@@ -163,8 +165,8 @@ package struct ManagerRoster: Hashable, Sendable {
         statements.removeAll { !standing.contains($0.id) }
     }
 
-    /// Forgets the oldest removed roots until the roster fits its size limit. Returns false if the last statement can't be
-    /// accommodated.
+    /// Drops the oldest removed roots until the roster fits its size limit. Returns false if the newest statement still doesn't
+    /// fit, or if there are too many managers and standbys.
     private mutating func makeRoom() -> Bool {
         guard let last = statements.last,
             last.kind == .removal || managers.count + standbys.count <= Limits.managerRootsMaximum
@@ -201,7 +203,7 @@ extension ManagerRoster {
         return .array(lists.map { .byteStrings($0) })
     }
 
-    /// Decodes a roster without checking its signatures again, because a trust bundle is trusted on account of its source.
+    /// Decodes a roster without verifying its signatures again. The enclosing trust bundle must come from a trusted source.
     init(_ item: CBOR) throws(CertificateError) {
         let lists = item.asArray?.prefix(3).compactMap { $0.asArray?.compactMap(\.asBytes) }
         guard let lists, lists.count == 3 else { throw .invalid(field: "managers") }
@@ -212,7 +214,7 @@ extension ManagerRoster {
 }
 
 extension Limits {
-    /// The limit up to which invited hosts become managers, or standbys that may take over. The domain's first host counts towards it.
+    /// Invited hosts become managers or standbys until the domain has this many of both together, including its first host.
     package static let managersByInvitation = 5
     /// The maximum number of managers that `mesh hosts promote` allows. Earlier releases read at most eight roots, and one is
     /// reserved for a root rotation.

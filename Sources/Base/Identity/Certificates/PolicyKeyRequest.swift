@@ -10,12 +10,13 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     /// The requester's trust domain. A root signs only for its own domain.
     package let domain: TrustDomainID
     package let key: SigningPublicKey
-    /// The issuer key of the host that stores `key`. That issuer has signed `key` too. Nil in requests of earlier releases.
+    /// The issuer key of the host that stores `key`. The encoded request carries that issuer's signature of `key`. Nil in
+    /// requests of earlier releases.
     package let host: SigningPublicKey?
     /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?
-    /// The key's previous certificate, which lets any manager renew it. A request that offers a root key carries that root's own
-    /// certificate.
+    /// The key's previous certificate, with which any manager can renew it. In a request that offers a root key, this is the
+    /// root's self-signed certificate.
     package let former: Certificate?
 
     package init(
@@ -32,7 +33,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     private enum Key {
         static let domain: UInt64 = 2
         static let key: UInt64 = 3
-        /// Earlier releases skip these fields.
+        /// This and the following fields are non-critical, so earlier releases skip them.
         static let host: UInt64 = 64
         static let word: UInt64 = 66
         static let kind: UInt64 = 68

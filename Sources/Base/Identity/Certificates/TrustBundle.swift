@@ -63,7 +63,8 @@ package struct TrustBundle: Hashable, Sendable {
         var written = VersionedFields()
         written.known[Key.trustDomain] = .text(trustDomain)
         written.known[Key.sequence] = .unsigned(sequence)
-        // List at most eight roots here, because earlier releases read no more. Those releases can't see the remaining roots.
+        // List at most eight roots in this field, because earlier releases read no more. Current releases take all roots from the
+        // roster.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
         written.known[Key.roots] = .byteStrings(roots.map(\.encoded))
@@ -171,7 +172,8 @@ package struct VerifiedIdentity: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// Returns the root that signed the certificate, or nil if no root that is trusted for the certificate's key did.
+    /// Returns the root that signed the certificate. Returns nil if no root of the bundle did, or if the root's removal voids the
+    /// certificate.
     package func root(of certificate: Certificate) -> Certificate? {
         guard !isVoidedByRootRemoval(certificate) else { return nil }
         return roots.first { certificate.isSigned(by: $0.signingKey) }
@@ -182,14 +184,14 @@ extension TrustBundle {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
 
-    /// Returns whether a host should request a new certificate: after half of its lifetime, or if its root may soon be dropped
-    /// from the bundle.
+    /// Returns whether a host should request a replacement for `certificate`: after half of its lifetime, if the clock is before
+    /// its validity, or if its root may soon be dropped from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
         now >= CertificateLifetime(of: certificate).renewalTime(at: now)
             || roster.mayForgetRootSoon(certificate.issuerKeyID)
     }
 
-    /// Returns whether the certificate's root was removed without the certificate's key being listed as still valid.
+    /// Returns whether the certificate's root was removed, and the removal doesn't list the certificate's key as still valid.
     package func isVoidedByRootRemoval(_ certificate: Certificate) -> Bool {
         roster.isRemoved(certificate.issuerKeyID)
             && !roster.stillCertifies(certificate.signingKey.keyID, of: certificate.issuerKeyID)
@@ -198,7 +200,7 @@ extension TrustBundle {
     /// Verifies that the domain trusts the chain at `now`, and returns the identity that it proves.
     ///
     /// - Parameters:
-    ///   - skew: the allowed clock difference; zero for the caller's own chain.
+    ///   - skew: the allowed clock difference; pass zero to verify this process's own chain.
     ///   - staticKey: the key that the Noise handshake proved; nil if there was no handshake.
     package func verify(
         _ chain: CertificateChain, at now: WallTime,

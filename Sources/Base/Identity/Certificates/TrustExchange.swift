@@ -48,7 +48,7 @@ package struct TrustRequest: Hashable, Sendable {
     }
 }
 
-/// The answer of the root's holder to a `TrustRequest`.
+/// The answer to a `TrustRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
 package struct TrustGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey

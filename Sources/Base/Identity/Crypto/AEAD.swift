@@ -30,6 +30,8 @@ package class AEAD {
         case ready(OpaquePointer)
     }
 
+    /// Creates a cipher with the given key.
+    ///
     /// - Parameters:
     ///   - key: the 32-byte key; any other length is a programmer error.
     ///   - usesBulkCipher: false to use only libsodium, for tests and for keys that encrypt little data.
@@ -156,7 +158,7 @@ package class AEAD {
     }
 }
 
-/// ChaCha20-Poly1305 for data other than records.
+/// ChaCha20-Poly1305, for uses other than session records.
 package final class ChaChaPoly: AEAD {
     package init(key: SecretBytes, usesBulkCipher: Bool = true) {
         super.init(.chaChaPoly, key: key, usesBulkCipher: usesBulkCipher)

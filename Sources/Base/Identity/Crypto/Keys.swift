@@ -1,4 +1,4 @@
-// Key pairs. Their secrets are passed in as arguments, because the core modules have no source of randomness.
+// Public keys and key pairs. Secrets are passed in as arguments, because this module has no source of randomness.
 
 import CSodium
 import Primitives
@@ -20,6 +20,8 @@ package struct X25519KeyPair: Sendable {
     package let publicKey: X25519PublicKey
     private let secret: SecretBytes
 
+    /// Creates a key pair from its secret.
+    ///
     /// - Parameter seed: 32 random bytes; any other length is a programmer error.
     package init(secret seed: [UInt8]) { self.init(secret: SecretBytes(copying: seed)) }
 
@@ -36,7 +38,7 @@ package struct X25519KeyPair: Sendable {
         publicKey = X25519PublicKey(point)!
     }
 
-    /// Returns the 32-byte Diffie-Hellman shared secret. Throws if it is all zeros, because it then doesn't depend on this key pair.
+    /// Returns the 32-byte Diffie-Hellman shared secret. Throws if the secret is all zeros, which means that `other` is a weak key.
     package func sharedSecret(with other: X25519PublicKey) throws(CryptoError) -> SecretBytes {
         try SecretBytes(count: 32) { (out) throws(CryptoError) in
             let status = secret.withUnsafeBytes {
@@ -73,6 +75,8 @@ package struct SigningKeyPair: Sendable {
     package let publicKey: SigningPublicKey
     private let seed: SecretBytes
 
+    /// Creates a key pair from its seed.
+    ///
     /// - Parameter seed: 32 random bytes; any other length is a programmer error.
     package init(seed: [UInt8]) { self.init(seed: SecretBytes(copying: seed)) }
 

@@ -39,7 +39,7 @@ package struct MLKEM: Sendable {
         private let kem: MLKEM
         private let pair: OpaquePointer
 
-        /// Generates a key pair. Returns nil if memory is exhausted.
+        /// Generates a key pair. Returns nil if libcrypto fails, for example for lack of memory.
         ///
         /// - Parameter seed: 64 random bytes.
         package init?(_ kem: MLKEM, seed: SecretBytes) {
@@ -54,7 +54,8 @@ package struct MLKEM: Sendable {
 
         deinit { mesh_mlkem_free(kem.functions, pair) }
 
-        /// Returns the shared secret, or nil if the ciphertext has the wrong length. A modified ciphertext yields a different secret.
+        /// Returns the shared secret, or nil if the ciphertext has the wrong length or libcrypto fails. A modified ciphertext
+        /// yields a different secret.
         package func decapsulate(_ ciphertext: [UInt8]) -> SecretBytes? {
             guard ciphertext.count == MLKEM.ciphertextByteCount else { return nil }
             var isDone = false

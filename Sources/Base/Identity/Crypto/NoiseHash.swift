@@ -107,7 +107,7 @@ extension NoiseHash {
     }
 }
 
-/// Calls `body` with a zeroed stack buffer, and zeroes the buffer again afterwards.
+/// Calls `body` with a zeroed temporary buffer, and zeroes the buffer again afterwards.
 private func withScratch<Result>(
     count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Result
 ) -> Result {

@@ -47,7 +47,7 @@ package struct PassphraseSeal {
         return withUnsafeBytes(of: UInt32(sealed.count).bigEndian) { Array($0) } + sealed
     }
 
-    /// Decodes a piece's 4-byte length prefix. Returns nil if the length exceeds the maximum.
+    /// Decodes a piece's length prefix. Returns nil if the prefix doesn't have 4 bytes or the length exceeds the maximum.
     package static func pieceLength(_ bytes: [UInt8]) -> Int? {
         let length = bytes.reduce(0) { $0 << 8 | Int($1) }
         return bytes.count == 4 && length <= pieceBytesMaximum + AEAD.tagByteCount ? length : nil

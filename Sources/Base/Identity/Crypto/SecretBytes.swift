@@ -7,7 +7,7 @@ package final class SecretBytes: Sendable, CustomStringConvertible, CustomReflec
     package let count: Int
     private nonisolated(unsafe) let storage: UnsafeMutableRawPointer
 
-    /// Copies the bytes. The caller is responsible for wiping the source array.
+    /// Copies the bytes. The source array isn't wiped.
     package convenience init(copying bytes: [UInt8]) {
         self.init(count: bytes.count) { $0.copyBytes(from: bytes) }
     }

@@ -51,7 +51,7 @@ extension Limits {
 
     // MARK: Runner
 
-    /// The maximum size of a frame on the runner's socket, which holds a spec or the list of all managed workloads.
+    /// The maximum size of a frame on the runner's socket. A frame may hold a spec, or the list of all managed workloads.
     package static let runnerFrameBytesMaximum = 4 << 20
     package static let runnerClientsMaximum = 64
     /// The size above which the runner's log is rotated.
@@ -68,10 +68,10 @@ extension Limits {
 
     // MARK: Programs started on request
 
-    /// The maximum size of a request to start a program. It holds the arguments and environment, of which the kernel accepts a
-    /// few megabytes.
+    /// The maximum size of a request to start an additional program in a workload. The request holds the arguments and
+    /// environment, of which the kernel accepts a few megabytes.
     package static let programOrderBytesMaximum = 8 << 20
-    /// The maximum number of programs started on request that run concurrently in one workload.
+    /// The maximum number of additional programs that run concurrently in one workload.
     package static let orderedProgramsMaximum = 128
 
     // MARK: Sessions: handshake
@@ -92,15 +92,15 @@ extension Limits {
     package static let answeredFlightsMaximum = 4_096
     /// The maximum size of handshake messages 2 and 3, which is several times that of a leaf certificate with its chain.
     package static let handshakeMessageBytesMaximum = 8_192
-    /// The maximum number of replaced static keys that still accept handshakes. A leaf certificate is valid for twice as long as
-    /// it stays the newest.
+    /// The maximum number of replaced static keys that still accept handshakes. A replaced key is still needed, because
+    /// certificates are renewed at half of their lifetime.
     package static let replacedCredentialsMaximum = 8
     /// After this time, the session's keys are replaced by a new handshake inside the session.
     package static let rekeyInterval = MonotonicTime.Duration.seconds(3_600)
     /// The number of records under one key, in either direction, that triggers a rekeying handshake. Noise's own limit is 2^64.
     package static let rekeyRecordsMaximum: UInt64 = 1 << 40
-    /// The number of 16-byte blocks (128 GiB) under one AES-GCM key that triggers rekeying. An observer of all of them can
-    /// distinguish them from random data with a probability of 2^-63.
+    /// The number of 16-byte blocks (128 GiB) under one AES-GCM key that triggers rekeying. At this volume, an eavesdropper's
+    /// advantage in distinguishing the ciphertext from random data is 2^-63.
     package static let rekeyBlocksMaximum: UInt64 = 1 << 33
     /// The hard limit on 16-byte blocks under one AES-GCM key. If rekeying hasn't finished by then, the key encrypts and decrypts
     /// nothing more.
@@ -128,13 +128,13 @@ extension Limits {
     package static let streamWindowMaximumBytes = 4 << 20
     /// The maximum total growth of the flow-control windows of one session's streams.
     package static let sessionWindowGrowthBytesMaximum = 64 << 20
-    /// The maximum total number of bytes that one session buffers for streams that aren't attached yet.
+    /// The maximum total number of bytes that one session buffers for streams whose flows aren't authorized yet.
     package static let sessionHeldBytesMaximum = 16 << 20
-    /// The maximum number of unsent bytes queued for a peer that doesn't read. Payload stops being queued far below this limit,
-    /// but replies to the peer's frames don't.
+    /// The number of unsent bytes queued for a peer above which its session is closed. Payload stops being queued far below this
+    /// limit, but replies to the peer's frames don't.
     package static let linkUnsentBytesMaximum = 4 << 20
-    /// The maximum number of unsent bytes of state replication messages queued for a peer. It fits more than two of the largest
-    /// messages.
+    /// The number of unsent bytes of state replication messages queued for a peer above which its session is closed. The limit is
+    /// more than twice the largest message.
     package static let linkStateBytesMaximum = 256 << 20
     /// The largest payload that UDP over IPv4 carries.
     package static let datagramBytesMaximum = 65_507
@@ -149,13 +149,13 @@ extension Limits {
 
     /// The maximum size of a message between the sidecar and the user-space stack: a datagram with its addresses.
     package static let stackMessageBytesMaximum = datagramBytesMaximum + 32
-    /// The maximum number of connections whose first segment is held until the sidecar answers.
+    /// The maximum number of TCP connections whose SYN the user-space stack holds back until the sidecar has decided on them.
     package static let stackHeldMaximum = 512
-    /// The maximum size of a held first segment: its headers, and a little TCP Fast Open data.
+    /// The maximum size of a SYN segment that the user-space stack holds back: its headers, and a little TCP Fast Open data.
     package static let stackHeldBytesMaximum = 2_048
-    /// How long the user-space stack waits for the sidecar's first answer about a held connection.
+    /// How long the user-space stack waits for the sidecar's first answer about a connection whose SYN it holds back.
     package static let stackAnswerTime = MonotonicTime.Duration.seconds(10)
-    /// How long a connection is held after the sidecar has answered `wait`.
+    /// How long the user-space stack holds back a connection's SYN after the sidecar has answered `wait`.
     package static let stackWaitTime = MonotonicTime.Duration.seconds(60)
     /// The maximum number of libslirp sockets. libslirp terminates its process if it runs out of file descriptors, so the
     /// process's own limit is higher by `stackDescriptorsSpare`.
@@ -177,8 +177,8 @@ extension Limits {
     /// The limits for aggregating refused connection attempts: the number of distinct kinds at a time, and the aggregation interval.
     package static let stackRefusalsMaximum = 64
     package static let stackRefusalTime = MonotonicTime.Duration.seconds(1)
-    /// The maximum number of messages between stack and sidecar that are queued while their socket is full. It exceeds one reset
-    /// per flow.
+    /// The maximum number of messages between the user-space stack and the sidecar that are queued while their socket is full.
+    /// The queue has room for a reset of every flow.
     package static let stackQueueMaximum = 8_192
     package static let stackQueueBytesMaximum = 4 << 20
     /// The maximum number of frames for the workload that are queued while the TAP device is full.

@@ -20,15 +20,15 @@ extension Limits {
     /// The maximum number of announcements that wait for their certificate to arrive, and how long each may wait.
     package static let nodeWaitingAnnouncementsMaximum = 256
     package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
-    /// The time that a replaced sidecar has to register again, before its instance's directory counts as abandoned.
+    /// The time that an instance has to register again after its sidecar has exited, before its directory counts as abandoned.
     package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
-    /// The interval at which a node discards its records of instances whose announcements no other party can still hold.
+    /// The interval at which a node discards the records of instances whose announcements have expired on all hosts.
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
     /// The idle time after which a node that is no longer needed exits.
     package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
     /// The node's file descriptor limit, which allows several descriptors per client, plus files.
     package static let nodeOpenFiles = 16_384
-    /// The time that a node has to shut down.
+    /// How long a command waits for a node to shut down.
     package static let nodeEndMilliseconds = 1_000
     /// The number of failed attempts to start a node after which a launch fails with the node's error.
     package static let nodeStartsMaximum = 2
@@ -36,15 +36,15 @@ extension Limits {
     package static let firstCertificateTimeout = MonotonicTime.Duration.seconds(25)
     /// The timeout for a certificate renewal, which is then retried.
     package static let certificateTimeout = MonotonicTime.Duration.seconds(10)
-    /// The delay before a sidecar that finds no node requests that one be started; it doubles each time. A waiting launch and a
-    /// running program use different delays, because all running sidecars of a host may lose their node together.
+    /// The delay before a sidecar that finds no node requests that one be started; it doubles each time. The sidecar of a running
+    /// program uses a random delay within the spread instead, because all sidecars of a host may lose their node together.
     package static let nodeRequestDelay = MonotonicTime.Duration.milliseconds(100)
     package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpreadMaximum = MonotonicTime.Duration.seconds(30)
     /// The maximum size of the state file that a node saves for its successor.
     package static let nodeMemoryBytesMaximum = 32 << 20
-    /// The number of bytes appended to the node's state file before it may be compacted by removing expired entries.
+    /// The number of bytes by which the node's state file may exceed twice its compacted size before it is compacted again.
     package static let nodeMemoryBytesAdded = 1 << 20
     /// The maximum numbers of live instances that an issuer tracks, and of grants that launchers have made to other users.
     package static let issuerInstancesMaximum = 8192
@@ -55,7 +55,7 @@ extension Limits {
 
     // MARK: Between nodes
 
-    /// The maximum size of an encrypted record between nodes. It fits the longest message, a chain of two certificates.
+    /// The maximum size of an encrypted record between nodes. A record has room for a chain of two certificates.
     package static let nodeRecordBytesMaximum = 4_096
     /// The rate limit for a neighbour's records: the burst, and the refill per second.
     package static let nodeRecordsBurst = 32_768
@@ -65,7 +65,7 @@ extension Limits {
     /// The maximum numbers of established connections to other nodes, and of accepted connections that are still in their handshake.
     package static let neighboursMaximum = 128
     package static let neighbourHandshakesMaximum = 64
-    /// The maximum number of bytes queued for one neighbour. It fits one copy of everything that a node stores.
+    /// The maximum number of bytes queued for one neighbour. The queue has room for one copy of everything that a node stores.
     package static let neighbourQueueBytesMaximum = 32 << 20
     /// The delay between attempts to reach a seed; doubled each time.
     package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)

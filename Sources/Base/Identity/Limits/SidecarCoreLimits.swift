@@ -2,8 +2,9 @@ import Primitives
 
 /// The limits of names, sessions and flows in one sidecar.
 extension Limits {
-    /// How long a name query is held while waiting for the callee's verdicts, given that some resolvers first time out after 2 s.
-    /// Further queries for the same name are timed from the first query, which is forgotten after `queryPause`.
+    /// How long the sidecar delays its answer to a DNS query while it waits for the callee's authorization verdicts. Some
+    /// resolvers first time out after 2 s. Repeated queries for the same name within `queryPause` share the first query's
+    /// deadline.
     package static let queryHold = MonotonicTime.Duration.milliseconds(1_800)
     package static let queryPause = MonotonicTime.Duration.seconds(10)
     package static let heldQueriesMaximum = 256

@@ -39,7 +39,8 @@ package struct QueryID: Hashable, Sendable {
     package init(number: UInt64) { self.number = number }
 }
 
-/// Identifies a connection attempt or datagram of the workload that found no listener. The I/O layer assigns the number.
+/// Identifies a workload's connection attempt or datagram that found no listener and is held back until the core logic decides on
+/// it. The I/O layer assigns the number.
 package struct HeldDialID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }

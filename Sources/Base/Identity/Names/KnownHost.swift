@@ -16,26 +16,26 @@ package struct KnownHost: Hashable, Sendable {
     package var isOwn = false
     /// The ids of the host's operator key and policy key; empty if the host has neither.
     package var keyIDs: [[UInt8]] = []
-    /// The workloads that the host's issuer certificate allows; empty if unknown. This field and
-    /// `readsSealedOrders` are stored only in the node's file.
+    /// The workloads that the host's issuer certificate allows; empty if unknown. This field and `readsSealedOrders` are saved in
+    /// the node's known-hosts file, but not sent to its clients.
     package var names: [IdentityPattern] = []
     /// Whether the host can read encrypted deployment orders, according to its announcement.
     package var readsSealedOrders = false
-    /// Whether guests may connect to the host. Stored only in the node's file.
+    /// Whether guests may connect to the host. Saved in the node's known-hosts file, but not sent to its clients.
     package var acceptsGuests = false
-    /// Whether the host's release supports the policy's request rules. Stored only in the node's file.
+    /// Whether the host's release supports the policy's request rules. Saved in the node's known-hosts file, but not sent to its
+    /// clients.
     package var enforcesRequestRules: Bool = false
-    /// Whether the host's release supports wildcard segments and extension methods in request rules. Stored only in the node's file.
+    /// Whether the host's release supports wildcard segments and extension methods in request rules. Saved in the node's
+    /// known-hosts file, but not sent to its clients.
     package var readsWideSyntax: Bool = false
-    /// Whether the host admits guests with tokens from any manager. Stored only in the node's file.
+    /// Whether the host admits guests with tokens from any manager. Saved in the node's known-hosts file, but not sent to its clients.
     package var sharesGuestTokens: Bool = false
 
-    /// The number of seconds by which the host's clock was ahead of this host's at its last report; 0 for a difference of less
-    /// than two.
+    /// The number of seconds by which the host's clock was ahead of this host's at its last report; 0 if the difference was under 2 s.
     package var clockAhead: Int64 = 0
 
-    /// Whether the host has both an operator key and a policy key, so that it can do everything that the first host can except
-    /// admit hosts.
+    /// Whether the host has both an operator key and a policy key, so that it can deploy workloads and change the policy.
     package var mayOperate: Bool { keyIDs.count > 1 }
 
     package init(

@@ -7,7 +7,8 @@ package enum ReplicaGroup {
             Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)
     }
 
-    /// The id in the files of a strong state's replicas, so that eventual and strong replicas don't mix up their files.
+    /// Returns the group ID that a strong state's replicas write in their files. The ID differs from the eventual one, so that
+    /// the two kinds of replica don't mix up their files.
     package static func strong(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 strong state \(workload.description)".utf8), key: domain.bytes, count: 16)

@@ -49,8 +49,8 @@ package struct DiscoveryKey: Hashable, Sendable {
     }
 }
 
-/// A topic's id on the wire: 16 bytes of BLAKE2b of its name, keyed with the domain's discovery key, so that neither an
-/// eavesdropper nor a rendezvous service learns the name.
+/// A topic's ID on the wire: 16 bytes of BLAKE2b of its name, keyed with the domain's discovery key, so that outsiders can't
+/// learn the name.
 package struct TopicID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 

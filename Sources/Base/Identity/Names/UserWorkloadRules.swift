@@ -23,6 +23,8 @@ package struct UserWorkloadRules: Equatable, Sendable {
 
     package init(accounts: [UInt32: String] = [:]) { self.accounts = accounts }
 
+    /// Parses the rules.
+    ///
     /// - Parameter text: the contents of /etc/mesh/users.
     package init(parsing text: String, accounts: [UInt32: String]) throws(UserWorkloadRulesError) {
         self.accounts = accounts

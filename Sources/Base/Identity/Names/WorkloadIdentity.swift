@@ -132,9 +132,11 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
     /// The pattern that matches the system workloads that mesh itself runs on each host.
     package static let meshOwn = IdentityPattern(namespace: .exactly("mesh"), name: .any)
 
+    /// Parses a pattern.
+    ///
     /// - Parameters:
     ///   - namespace: the namespace to use if the pattern doesn't specify one.
-    ///   - trustDomain: the local trust domain, if known. A pattern that names a different domain is an error.
+    ///   - trustDomain: the local trust domain, or nil if unknown. A pattern that names any other domain is an error.
     package init(parsing text: String, namespace own: String, trustDomain: String?) throws(IdentityError) {
         var parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if parts.count == 3 {

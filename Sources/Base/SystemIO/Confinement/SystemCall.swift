@@ -42,6 +42,8 @@ package struct SystemCall: Sendable {
     package let extent: StaticString?
     package let reason: StaticString
 
+    /// Creates an allowlist entry.
+    ///
     /// - Parameters:
     ///   - arguments: at most three conditions, all of which must hold. Several entries for one call are alternatives.
     ///   - extent: a human-readable description of the conditions.

@@ -28,7 +28,6 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var socket: ServerSocket?
     private var connections: [TopicTable.Client: ServerConnection] = [:]
     private var watched: [ProcessWatch.Token: Watched] = [:]
-    /// Clients that registered and whose process is watched.
     private var watchedClients: Set<TopicTable.Client> = []
     private var directories: InstanceDirectories
     private var memory: TombstoneFile
@@ -316,7 +315,6 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Files
 
-    /// Reads the trust bundle when it first appears and whenever it has changed.
     private func refreshTrust() {
         let stamp = DomainFiles.fileVersion(directory.paths)
         guard stamp != trustStamp || !table.hasTrust else { return }
@@ -339,8 +337,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    /// Sends clients the trust bundle's sequence number if the bundle has manager statements. A sidecar gets a new bundle only
-    /// with a new certificate, so this message makes an outdated sidecar renew at once.
+    /// Sends the bundle's sequence number if the bundle has manager statements, so that outdated sidecars renew at once.
     private func sendBundleSequence(to clients: Set<TopicTable.Client>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
@@ -400,7 +397,6 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func persistPolicies() {
-        // Don't save a policy that is being restored, because it is already on disk.
         if isRestoringPolicy { return }
         let isRetry = policyRetry != nil
         policyRetry?.cancel()
@@ -438,8 +434,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // The launcher may still be running, so don't remove the instance's directory. That launcher or a later one will
-                // remove it.
+                // The launcher may still be running, so leave the directory to it or to a later launch.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
@@ -459,7 +454,6 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Exiting
 
-    /// Schedules the process's exit while the node is idle, and cancels it otherwise.
     private func updateIdleTimer() {
         let isIdle =
             table.isIdle && connections.isEmpty && !directories.hasPendingRemovals
@@ -488,8 +482,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         exit(0)
     }
 
-    /// Exits if the node's lock or socket files were removed, because clients can no longer find the node. A new node may be
-    /// started in its place, and the two must not both keep running.
+    /// Exits if the node's lock or socket files were removed, because clients can't find this node and would start a second.
     func exitIfFilesRemoved() {
         guard !directory.hasAllFiles else { return }
         stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
