@@ -18,16 +18,16 @@ import Primitives
 package struct CallbackID: Hashable, Sendable {
     package let bytes: [UInt8]
 
-    /// Creates a callback number, or returns nil unless there are exactly 16 bytes.
+    /// Creates a callback ID, or returns nil unless there are exactly 16 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 16 else { return nil }
         self.bytes = bytes
     }
 
-    /// Reads the number from the first handshake message of a callback connection.
+    /// Reads the ID from the first handshake message of a callback connection.
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
-    /// Returns the first message that the callee sends on a callback connection, which carries this number.
+    /// Returns the first message that the callee sends on a callback connection. The message carries this ID.
     package func firstFlight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
         let versions = Preamble.versions
         let preamble = Preamble(
@@ -178,14 +178,14 @@ extension Limits {
     static let passedCallsMaximum = 4_096
 }
 
-/// A bounded set of recent callback request numbers, so that each request is handled only once.
+/// A bounded set of recent callback IDs, used to detect duplicate requests.
 package struct RecentCallbackIDs: Sendable {
     private var newer: Set<CallbackID> = []
     private var older: Set<CallbackID> = []
 
     package init() {}
 
-    /// Adds a number to the set. Returns false if it was already present.
+    /// Adds an ID to the set. Returns false if it was already present.
     package mutating func insert(_ number: CallbackID) -> Bool {
         guard !newer.contains(number), !older.contains(number) else { return false }
         if newer.count >= Limits.passedCallsMaximum / 2 {

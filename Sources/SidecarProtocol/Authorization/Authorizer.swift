@@ -41,7 +41,7 @@ package struct Authorizer {
 
     package struct OwnCertificateState: Hashable {
         package var notAfter: WallTime
-        /// The newest policy that our certificate refers to. No older policy is used for decisions.
+        /// The newest policy that this sidecar's certificate refers to. No older policy is used for decisions.
         package var head: PolicyHead
         @Boxed package var subject: PolicySubject
         /// The trust domain's ID, from which the initial policy head is derived before any policy exists.
@@ -63,7 +63,7 @@ package struct Authorizer {
         /// The policy head (version) that the peer last reported, and the time of that report.
         package var head: PolicyHead?
         package var statedAt: MonotonicTime
-        /// Whether the peer has ever reported a policy head equal to ours.
+        /// Whether the peer has ever reported the same policy version (head) as this sidecar.
         package var hasAgreed: Bool
         /// The time at which the lease expires: one lease period after the peer last reported a matching policy head, or after
         /// the session began if it hasn't yet.
@@ -123,14 +123,14 @@ package struct Authorizer {
     /// certificate's expiry.
     package func invalidatePermits() { gate.advanceEpoch() }
 
-    /// The policy heads (versions) that this sidecar reports, one of which a peer must match. There is more than one if several
-    /// policies of the same epoch are in force.
+    /// The policy versions (heads) that this sidecar reports. A peer must match one of them. There is more than one if several
+    /// policies are in force together.
     package var policyHeads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
-    /// Whether our certificate requires a policy that hasn't arrived yet.
+    /// Whether this sidecar's certificate requires a policy that hasn't arrived yet.
     package var lacksRequiredPolicy: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
@@ -174,8 +174,8 @@ extension Authorizer {
         return sessionDenial(of: peer, at: now) ?? served
     }
 
-    /// Decides whether to serve `port` to `peer` from the configuration and policy alone, for the verdicts sent to callers.
-    /// Leases aren't checked, because each caller tracks its own.
+    /// Decides from the configuration and the policy whether `peer` may use `port`. Unlike `mayAccept`, ignores certificate
+    /// expiry and the session's lease, which the peer's sidecar tracks itself.
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
@@ -232,8 +232,8 @@ extension Authorizer {
         return .deny(verdict.rule ?? "policy", verdict.reason)
     }
 
-    /// Returns a denial if either certificate has expired, the policy heads haven't matched, or the lease has expired. Otherwise
-    /// returns nil.
+    /// Returns a denial if a certificate is missing or has expired, if the two ends haven't agreed on a policy version, or if the
+    /// lease has expired. Otherwise returns nil.
     package func sessionDenial(of peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }

@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 package enum DecisionPreview {
-    /// A placeholder trust domain ID for previews without a policy, in which the resulting policy head is only compared with itself.
+    /// A dummy trust domain ID for previews without a policy. The policy version derived from it is only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
     /// The inputs of a sidecar's decisions, as it reports them.

@@ -53,16 +53,16 @@ package struct EgressNames: Sendable {
 
     package init() {}
 
-    /// All names that the workload has looked up, sorted.
+    /// The names that are currently tracked, sorted.
     package var hosts: [String] { names.keys.sorted() }
 
-    /// Queues a query for `host`. Returns true if the caller must start a lookup, or false if one is already in progress.
+    /// Queues a query for `host`. Returns true if a lookup must now be started, or false if one is already in progress.
     package mutating func enqueueQuery(_ host: String, _ question: Question) -> Bool {
         names[host, default: Name()].waiting.append(question)
         return beginLookup(host)
     }
 
-    /// Marks `host` as being looked up. Returns true if the caller must start the lookup, or false if one is already in progress.
+    /// Marks `host` as being looked up. Returns true if the lookup must now be started, or false if one is already in progress.
     package mutating func beginLookup(_ host: String) -> Bool {
         defer { names[host, default: Name()].isBeingLookedUp = true }
         return names[host]?.isBeingLookedUp != true
@@ -103,7 +103,7 @@ extension Limits {
     /// The interval at which an external name is resolved again, and the retry delay after a failed lookup.
     package static let egressLookupInterval = MonotonicTime.Duration.seconds(60)
     package static let egressLookupRetry = MonotonicTime.Duration.seconds(10)
-    /// How long an address stays allowed after it last appeared in its name's DNS answer. Large services rotate their answers, so
-    /// each one omits most of their addresses.
+    /// How long an address stays allowed after it last appeared in a DNS answer. Large services rotate their addresses, and list
+    /// only a few in each answer.
     package static let egressAddressKept = MonotonicTime.Duration.seconds(3_600)
 }

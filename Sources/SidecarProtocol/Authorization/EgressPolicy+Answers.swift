@@ -31,9 +31,10 @@ extension EgressPolicy {
             && !alias.hasSuffix(".mesh")
     }
 
-    /// Returns whether the host's DNS search list is applied to a name. Normally it isn't, because the workload's resolver has
-    /// the same list, and a second search could resolve a name that doesn't exist. Listed and single-label names need it, because
-    /// their expanded forms may not be allowed or queried.
+    /// Returns whether the host's DNS search list is applied to a name.
+    ///
+    /// Normally it isn't: the workload's resolver has the same list, and a second search could resolve a name that doesn't exist.
+    /// Listed and single-label names are searched, because the workload may not be allowed to query their expanded forms.
     package func usesSearchList(for host: String) -> Bool { isListed(host) || !host.contains(".") }
 
     /// The scopes in which an outside address may be looked up in reverse; empty if there is none.

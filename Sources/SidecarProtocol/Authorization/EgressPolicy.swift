@@ -1,5 +1,5 @@
-// The allowed destinations outside the mesh: only the addresses that our own resolver returned for the names in `egress`, and the
-// addresses and networks that it lists literally.
+// The allowed destinations outside the mesh: the addresses that the sidecar has resolved for the names in `egress`, and the
+// addresses and networks that `egress` lists literally.
 //
 // A name's owner chooses its addresses, so internal addresses in an answer (this host, its links, private ranges) allow nothing.
 // Otherwise whoever controls `updates.example` could reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be listed
@@ -141,8 +141,8 @@ package struct EgressPolicy: Sendable {
     }
 
     package mutating func recordFlowOpened(to endpoint: Endpoint) {
-        // Stop tracking at the stack's flow limit. More entries can only be left over from a crashed stack, which never reported
-        // their closing.
+        // Stop tracking at the user-space stack's flow limit. The limit can only be exceeded if a crashed stack never reported
+        // that its flows closed.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }

@@ -15,9 +15,9 @@ import Primitives
 package struct ChannelSender {
     package enum Outcome: Hashable, Sendable { case unwanted, denied, queued, missed }
 
-    /// The patterns that our configuration permits.
+    /// The channel patterns that this workload's configuration permits it to publish.
     private var permitted: [GlobPattern]
-    /// The subscriber's patterns; until it states them, everything permitted is sent.
+    /// The subscriber's channel patterns. Nil until they arrive, in which case every permitted message is sent.
     private var wanted: [GlobPattern]?
     private var reader = ChannelFrameReader()
     private var queue: [UInt8] = []
@@ -173,6 +173,6 @@ package struct ChannelReceiver {
 }
 
 extension Limits {
-    /// Bytes queued for one subscriber's sidecar, beyond what its stream has credit for.
+    /// The maximum number of bytes queued for one subscriber's sidecar, in addition to those that flow control has let through.
     package static let channelQueueBytesMaximum = 1 << 20
 }

@@ -73,8 +73,8 @@ package struct GuestAnswer: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// Returns the bundle that a guest derives by applying later manager statements. A takeover by any standby manager is
-    /// accepted, because a joining guest can't observe whether the managers were unreachable.
+    /// Returns the trust bundle that a guest derives by applying later manager statements, or this bundle if they can't be
+    /// applied. A takeover by any standby is accepted, because a joining guest can't tell whether the managers were unreachable.
     package func derivedForGuest(taking statements: [ManagerStatement]) -> TrustBundle {
         let next: TrustBundle? = try? applying(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }

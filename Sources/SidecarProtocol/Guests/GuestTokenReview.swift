@@ -12,7 +12,8 @@ package struct GuestTokenReview {
         case addressesGone
         /// A new guest can't derive the current managers from the token's trust bundle.
         case managersChanged
-        /// The token's manager was removed, and the trust bundle will soon drop the removal statement that keeps the token valid.
+        /// The token's manager was removed. The token stays valid only through the removal statement, which the trust bundle will
+        /// soon drop.
         case managerRemoved
     }
 
@@ -34,7 +35,7 @@ package struct GuestTokenReview {
         token.state(in: bundle.roster, isRevoked: revoked.contains, at: now)
     }
 
-    /// Returns the hosts at the token's addresses, where a guest without saved state can join.
+    /// Returns the hosts at the token's addresses that admit guests. A guest without saved state can join only through those addresses.
     package func joinableHosts(of token: SharedGuestToken) -> [KnownHost] {
         let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
         return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }

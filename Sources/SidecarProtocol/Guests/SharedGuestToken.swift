@@ -80,8 +80,8 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package var encoded: [UInt8] { signed.encoded() }
 
-    /// A hash of the token's rights, lifetime and verifier. A root's removal lists this ID, so that the removed root can't widen
-    /// a token that stays valid.
+    /// A hash of the token's rights, lifetime and public key. The statement that removes a root lists this ID for each token that
+    /// stays valid. The removed root therefore can't widen the token's rights.
     package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
 
     package func isVerified(by bundle: TrustBundle) -> Bool {

@@ -44,7 +44,7 @@ package struct InstanceChoice {
     }
 
     private let now: MonotonicTime
-    /// The lowest measured latency among the candidates, in nanoseconds. Latencies below half a millisecond count as equal.
+    /// The lowest measured latency among the candidates, in nanoseconds, but at least half a millisecond.
     private let bestLatency: Double
 
     /// Returns the candidate that should receive the flow, or nil if there is none.
@@ -114,7 +114,7 @@ package struct InstanceChoice {
         if near.load > 4 * far.load + 100 { return true }
         let latency = latency(near)
         guard far.experience.averageLatency != nil else {
-            // A single flow probes whether the farther instance is better.
+            // The farther instance has no measured latency. If the near one is slow, try the farther one with one flow at a time.
             return latency > 5_000_000 && far.experience.open == 0
         }
         return latency > 2 * self.latency(far) + 2_000_000

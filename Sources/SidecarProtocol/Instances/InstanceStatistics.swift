@@ -107,7 +107,7 @@ package struct InstanceStatistics: Sendable {
         }
     }
 
-    /// The decay time of measurements. After this long without a new one, the instance's difference from the best latency counts half.
+    /// The decay time of measurements. After this long without a new measurement, an instance's excess over the best latency is halved.
     package static let memory = MonotonicTime.Duration.seconds(10)
 }
 

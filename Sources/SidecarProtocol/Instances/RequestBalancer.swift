@@ -28,7 +28,7 @@ package struct RequestBalancer {
         case request
         /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
-        /// A request on a connection that already uses these instances, and would have to give one up to use another.
+        /// A request on a connection that already uses these instances. Using another instance would mean giving up one of them.
         case requestNear([LinkID], connections: Int)
     }
 
@@ -135,8 +135,8 @@ package struct RequestBalancer {
         guard let staying = own.min(by: { members[$0].turn < members[$1].turn }) else {
             return next(among: eligible, byConnections: true, at: now)
         }
-        // An instance that has been idle for eight rounds of all connections has no active connection, so move this one to it.
-        // The factor is 16 because each request advances `sequence` twice.
+        // Move this connection to an instance that has had no request for eight rounds of all connections. The factor is 16
+        // because each request advances `sequence` twice.
         let isStarved: Bool =
             members[due].load == 0 && sequence - members[due].turn > 16 * UInt64(connections)
         return isStarved ? due : staying
@@ -204,8 +204,8 @@ package struct RequestBalancer {
         members[index].candidate.experience.recordFlowEnd(ticket.number)
     }
 
-    /// Updates an instance's latency from a response, and marks it as slow if necessary. This is done only on responses, because
-    /// an old latency may come from requests that were slow on all instances.
+    /// Updates an instance's latency from a response, and marks the instance as slow if another one is much faster. Slowness is
+    /// judged only on a response, because an old latency may come from requests that were slow on all instances.
     private mutating func recordLatency(
         _ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime
     ) {

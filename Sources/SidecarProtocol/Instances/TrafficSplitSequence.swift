@@ -28,7 +28,7 @@ package struct TrafficSplitSequence: Hashable, Sendable {
         return point
     }
 
-    /// The index of the arc that contains a point; nil if all weights are zero.
+    /// Maps `point`, as a fraction of 2⁶⁴, to an index of `weights` in proportion to the weights. Returns nil if all weights are zero.
     package static func position(of point: UInt64, among weights: [UInt64]) -> Int? {
         let whole = weights.reduce(0, +)
         guard whole > 0 else { return nil }

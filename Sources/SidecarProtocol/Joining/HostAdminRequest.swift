@@ -1,7 +1,6 @@
 // Requests about the domain's other hosts, which `mesh invite` and the node send to the issuer over its Unix socket.
 //
-// Each is encoded as an array of a kind and its fields, like all of the issuer's messages except certificate requests. Only the
-// node's own user and root get a response.
+// Each is encoded as an array of a kind and its fields. The issuer refuses them from any user other than its own and root.
 
 import Identity
 import Primitives
@@ -33,7 +32,7 @@ package enum HostAdminRequest: Hashable, Sendable {
     case remove(host: String)
     /// Invalidates all existing join tokens.
     case endInvitations
-    /// `mesh hosts promote`: the host becomes a manager, or will once it offers its root.
+    /// Makes the host a manager as soon as it offers its root key, for `mesh hosts promote`.
     case promote(host: String)
     /// Asks whether this host has a root key to offer in order to become a manager. The reply is `request` or `done`.
     case offer

@@ -155,7 +155,7 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// Marks a host as a manager. Throws unless the host may already run all workloads.
+    /// Allows a host to operate the domain and to become a manager. Throws unless the host is registered and may run all workloads.
     package mutating func promote(_ name: String) throws(JoinRefusal) {
         guard let index = hosts.firstIndex(where: { $0.name == name }) else { throw .unregistered(name) }
         guard hosts[index].names.contains(.everything) else { throw .mayNotOperate(name) }
@@ -189,8 +189,7 @@ package struct HostRegister: Sendable {
 }
 
 extension HostRegister.Host {
-    /// Creates the entry of a host that requests a renewal. Its certificate has expired, but still proves which name and rights
-    /// its key was given.
+    /// Creates the entry of a host that requests a renewal. The host's expired certificate still proves the name and rights of its key.
     package init(renewing bytes: [UInt8], _ request: TrustRequest, _ bundle: TrustBundle, isRevoked: Bool)
         throws(JoinRefusal)
     {

@@ -1,7 +1,7 @@
 import Identity
 import Primitives
 
-/// The secret of a join or guest token: 128 random bits, from which keys are derived. The bits themselves are never transmitted.
+/// The secret of a join or guest token: 128 random bits, from which keys are derived. The handshake never sends the bits themselves.
 package struct InvitationSecret: Hashable, Sendable {
     package static let byteCount = 16
     package let bytes: [UInt8]
@@ -18,7 +18,8 @@ package struct InvitationSecret: Hashable, Sendable {
     package var tagKey: [UInt8] { deriveKey("mesh/1 preamble of an invitation") }
     /// An opaque ID for this invitation, sent in the domain field of the first handshake message.
     package var opaqueDomainID: TrustDomainID { TrustDomainID(deriveKey("mesh/1 place of an invitation"))! }
-    /// The value with which the node proves to the issuer, which never sees the secret, which invitation a joining host holds.
+    /// A value derived from the secret, with which the node proves to the issuer that a joining host holds this invitation. The
+    /// issuer never sees the secret itself.
     package var proof: [UInt8] { deriveKey("mesh/1 proof of an invitation") }
 
     /// The public ID of a guest token with this secret.

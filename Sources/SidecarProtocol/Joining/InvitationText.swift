@@ -89,7 +89,7 @@ private enum InvitationChecksum {
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// Returns how each possible change of the character at `index` affects `rest`, indexed by the flipped bits.
+    /// Returns how each possible change of the character at `index` affects the checksum's `residue`, indexed by the flipped bits.
     static func effects(at index: Int, of count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
         let nothing = residue(of: JoinTokenAlphabet.bytes(of: letters).bytes)

@@ -3,7 +3,7 @@ import Primitives
 
 extension IssuerDomain {
     /// Renews the issuer's certificate with the same key. Returns nil if this host has no active root key, such as when the root
-    /// is offline.
+    /// is offline, or if the certificate isn't a host's.
     package func renewed(
         at now: WallTime, for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> IssuerDomain? {

@@ -162,7 +162,7 @@ package struct JoinSession {
             rs: nil, presharedKeys: [secret.presharedKey])
     }
 
-    /// All joins use this one topic.
+    /// The topic ID in the preamble of every join handshake.
     private static let topic = TopicID([UInt8](repeating: 0, count: 16))!
 }
 

@@ -95,7 +95,8 @@ package struct JoinToken: Hashable, Sendable {
         guard self.addresses.count == addresses.count else { throw .malformed }
     }
 
-    /// Parses the addresses, with nil for an invalid one. This precedes the checksum test, because the token's length depends on them.
+    /// Parses the token's addresses, with nil for an invalid one. They are parsed before the checksum is verified, because they
+    /// determine the token's length.
     private static func addresses(_ bytes: [UInt8]) throws(ParseError) -> (places: [Address?], end: Int) {
         var addresses: [Address?] = []
         var start = 0

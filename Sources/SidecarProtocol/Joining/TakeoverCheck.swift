@@ -23,7 +23,8 @@ package struct TakeoverCheck: Sendable {
         self.now = now
     }
 
-    /// Returns the managers that haven't been unreachable for long enough, each with the remaining time.
+    /// Returns the managers that haven't been unreachable for long enough, each with the remaining time. Revoked and unknown
+    /// managers are skipped.
     package func remainingWaits(for roster: ManagerRoster) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {

@@ -22,7 +22,7 @@ package struct KnownHosts: Sendable {
         known.lastSeen = max(known.lastSeen, seen.lastSeen)
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
-        // Only a report that includes a version is complete enough to replace the key IDs.
+        // Replace the key IDs only if the report includes a version, which marks it as complete.
         if !seen.version.isEmpty {
             known.version = seen.version
             known.keyIDs = seen.keyIDs

@@ -26,7 +26,7 @@ package enum ClientMessage: Hashable, Sendable {
     case status
     /// Reloads the config file, for `mesh node reload`. The reply is `status` or `refused`.
     case reload
-    /// A message about the signed policy: its head, a request for it, a part of it, or a beacon.
+    /// A message about the signed policy: its version, a request for it, a part of it, or a freshness beacon.
     case policy(PolicyMessage)
     /// Lets hosts that know the secret request to join for the given duration, for `mesh invite`. The reply is `status` or `refused`.
     case invite(InvitationSecret, for: MonotonicTime.Duration)
@@ -65,7 +65,7 @@ package enum NodeMessage: Hashable, Sendable {
     case probe(port: UInt16)
     /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
-    /// Between nodes: a `TrustRequest` from an issuer that the root has signed before. `renewed` returns its next certificate.
+    /// Between nodes: a `TrustRequest` from an issuer that asks to renew its certificate. The reply is `renewed`.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
@@ -126,7 +126,7 @@ package struct NodeStatus: Hashable, Sendable {
     package var seenAt: Endpoint?
     /// The status of the search for other hosts on the internet, or nil if this node doesn't search.
     package var internet: InternetSearchStatus?
-    /// The hosts that other nodes report as running, but that can't connect to this host in either direction.
+    /// The hosts that other nodes report as running, but that have no connection with this host in either direction.
     package var unlinked: [String] = []
 
     package init(
@@ -290,7 +290,7 @@ extension NodeMessage {
         switch kind {
         case 1:
             let age = fields.count > 1 ? try fields.unsigned(1, "announcement's age") : 0
-            // No announcement lives longer, so the age can be capped.
+            // Cap the age at the maximum lifetime of an announcement.
             self = .announcement(
                 try fields.bytes(0, "announcement", maximum: Limits.announcementBytesMaximum),
                 age: .milliseconds(min(age, Limits.announcementLifeMaximum.milliseconds)))

@@ -3,8 +3,7 @@ import Primitives
 
 /// Decides when a sidecar that finds no running node asks its launcher to start one.
 ///
-/// Only one of a host's sidecars needs to do so. Each waits for a random time, by which most find that another sidecar has
-/// already had the node started.
+/// Only one of a host's sidecars needs to ask. Each waits for a random time, so most find that the node has already been started.
 package struct NodeStartBackoff: Hashable, Sendable {
     private var requestCount: UInt64 = 0
 

@@ -1,7 +1,7 @@
 import Identity
 import Primitives
 
-/// The reason why a handshake message or record is rejected. In every case, the state is unchanged by the failed call.
+/// The reason why a handshake message or record is rejected. The failed call leaves the Noise state unchanged.
 package enum NoiseError: Error, Equatable, Sendable {
     /// The other side is to write next, or the handshake is complete.
     case outOfTurn

@@ -8,7 +8,7 @@
 //   exercise the same code that runs in production.
 //
 //   `writeMessage` and `readMessage` work on a copy of the state and commit it only on success. A rejected message
-//   therefore leaves the state unchanged, and the caller decides whether to wait for another or to close (over TCP: close).
+//   therefore leaves the state unchanged. The owner may wait for another message or close; over TCP, it closes.
 
 import Identity
 import Primitives

@@ -113,7 +113,7 @@ package struct CompiledPolicy: Sendable {
 
     /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
-    /// - Parameter needsRule: false for an alternative description of the flow, which is restricted only if a request rule mentions it.
+    /// - Parameter needsRule: whether `unmatched: deny` applies even if no rule allows any of the flow's requests.
     package func requestRestriction(_ question: PolicyQuery, at time: PolicyTime, needsRule: Bool = true)
         -> RequestRestriction?
     {
@@ -130,8 +130,8 @@ package struct CompiledPolicy: Sendable {
                     .init(name: ruleLabel(rule.location(index)), requests: rule.requests ?? []))
             }
         }
-        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode this is skipped if no rule allows
-        // any, because that flow already has its own audit record.
+        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode, skip this if no rule allows any
+        // request, because the flow's own record then reports the denial.
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRule(question, time) == nil
         {
@@ -217,7 +217,7 @@ package struct CompiledPolicy: Sendable {
 }
 
 extension PolicyQuery {
-    /// Returns this query and those of its alternative descriptions that a rule with this action can match.
+    /// Returns the queries against which a rule with this action is matched: this one, and the applicable ones in `beside`.
     fileprivate func matchableQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }

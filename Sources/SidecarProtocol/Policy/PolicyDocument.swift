@@ -60,7 +60,7 @@ package struct PolicyDocument: Hashable, Sendable {
     package var locks: [PolicyLock] = []
     /// The keys that may sign freshness beacons. If there are any, flows also require a beacon that is no older than the lease.
     package var freshnessKeys: [SigningPublicKey] = []
-    /// The heads of the earlier policies that this document replaces, including policies that conflicted with each other.
+    /// The versions (heads) of the earlier policies that this document replaces, including policies that conflicted with each other.
     package var settles: [PolicyHead] = []
     /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
@@ -103,7 +103,7 @@ extension PolicyDocument {
     }
 }
 
-/// A permanent withdrawal of all of a certificate's rights.
+/// A withdrawal of all of a certificate's rights. Unlike a lock, a revocation doesn't expire.
 package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)

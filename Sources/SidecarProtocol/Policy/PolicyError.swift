@@ -1,9 +1,9 @@
 import Identity
 import Primitives
 
-/// The reason why a policy or beacon is rejected. A rejection leaves the state unchanged.
+/// The reason why a policy or beacon is rejected. A rejection leaves the policy in force unchanged.
 package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
-    /// The policy is larger than `Limits.policyBytesMaximum`.
+    /// The policy or beacon exceeds its size limit.
     case tooLarge(bytes: Int)
     case malformed(CBORError)
     /// A field is missing, has the wrong type or an invalid value, or exceeds its limit.

@@ -21,8 +21,8 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         case send(Peer, PolicyMessage)
         /// Parse these bytes off the event loop, and pass the result to `finishParsing`.
         case toBeRead([UInt8], as: PolicyHead)
-        /// This policy is now in force. The caller must persist it and report it to all peers. The store may hold other policies
-        /// beside it.
+        /// This policy is now in force. The sidecar or node must persist it and report it to all peers. The store may hold other
+        /// policies beside it.
         case adopted(SignedPolicy)
         /// This policy is now in force alongside the current one, because neither replaces the other.
         case conflict(SignedPolicy)
@@ -50,8 +50,8 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     /// The needed policy heads and the peers that have them, in the order in which they were reported.
     private var offers: [(peer: Peer, head: PolicyHead)] = []
     private var refused: [PolicyHead] = []
-    /// Recent offers that were skipped because a stored policy seemed to supersede them. They are reconsidered if that policy
-    /// becomes invalid.
+    /// Recent offers that were skipped because a stored policy seemed to supersede them. They are reconsidered if the stored
+    /// policy becomes invalid.
     private var passedOffers: [(peer: Peer, head: PolicyHead)] = []
     /// The last beacon that arrived during a policy transfer, to be verified again against the new policy.
     private var earlyBeacon: (bytes: [UInt8], peer: Peer?)?
@@ -101,7 +101,7 @@ extension PolicyExchange {
     package mutating func handleHead(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
-        // Drop only the peer's offers of lower epochs, because a peer may hold several policies and reports the highest first.
+        // Drop only the peer's offers of lower epochs. A peer may hold several policies, and reports the highest epoch first.
         if !store.heads.contains(head) {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }
@@ -174,7 +174,7 @@ extension PolicyExchange {
         return finishTransfer(transfer, with: result, at: now, bundle: bundle)
     }
 
-    /// Clears the list of rejected policies after the trusted roots have changed, because one of them may now be valid.
+    /// Clears the list of rejected policies. Call this when the trusted roots may have changed, which can make such a policy valid.
     package mutating func clearRejectedPolicies() { refused = [] }
 
     package mutating func handleDeadline(at now: MonotonicTime) -> [Event] {
@@ -281,8 +281,8 @@ extension PolicyExchange {
         }
     }
 
-    /// Records that the policy with this head was rejected. A `wrongHead` error isn't recorded, because it says nothing about the
-    /// real policy with that head.
+    /// Records that the policy with this version (head) was rejected. A `wrongHead` error isn't recorded, because it means that
+    /// the peer sent a different policy.
     private mutating func markRejected(_ head: PolicyHead, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }

@@ -1,6 +1,6 @@
 // A mistake for which a policy is rejected at signing, such as a rule that can never match or never take effect.
 //
-// Readers still accept such a policy, because these mistakes are harmless; only the signer is notified.
+// Except for invalid fields, these mistakes are harmless, so readers still accept a policy that has them.
 
 import Identity
 import Primitives
@@ -133,8 +133,10 @@ extension PolicyRule {
         return rule
     }
 
-    /// Returns whether this rule matches every flow that `other` matches, at all times. Versions are compared as exact strings,
-    /// so that a policy already in force can still be signed again.
+    /// Returns whether this rule matches every flow that `other` matches, at all times.
+    ///
+    /// Versions are compared as exact strings. Comparing them as prefixes could find new mistakes in a policy that is already in
+    /// force, which then couldn't be signed again.
     func covers(_ other: PolicyRule) -> Bool {
         guard from.covers(other.from), to.covers(other.to), window.covers(other.window),
             self.protocol == nil || self.protocol == other.protocol
