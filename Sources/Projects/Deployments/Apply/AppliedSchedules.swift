@@ -20,7 +20,7 @@ package enum AppliedSchedules {
             "\(source): \(configuration.workload): \(trouble.what)", fix: trouble.fix, exitCode: 2)
     }
 
-    /// The error in the config's time zone on this host; nil if there is none.
+    /// Returns an error if the config names a time zone that this host doesn't know, or nil otherwise.
     package static func timeZoneError(of configuration: WorkloadConfiguration) -> ConfigurationError? {
         let named = [configuration.schedule.zone, configuration.placement.update.zone].compactMap { $0 }
         guard
@@ -40,7 +40,7 @@ package enum AppliedSchedules {
                     : "use a name such as Europe/Berlin; see \(zones) for all names"))
     }
 
-    /// The outcome that `mesh apply` prints for a scheduled workload; nil for one without a schedule.
+    /// Returns the outcome that `mesh apply` prints for a scheduled workload, or nil for a workload without a schedule.
     static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(CommandError) -> OutcomeText? {
         guard spec.schedule.isSet else { return nil }
         let kept = try runner.listInstances().first { $0.workload == spec.workload }

@@ -58,7 +58,7 @@ package enum AppliedSites {
         return workloads
     }
 
-    /// Reports conflicts between the applied routes and the deployed routes of other workloads, which it adds to `routes`.
+    /// Adds the deployed routes of other workloads to `routes`, and reports their conflicts with the applied routes.
     private static func checkConflicts(
         _ routes: inout [SitePlan.Route], with standing: [SitePlan.Route],
         _ workloads: inout [AppliedWorkload]
@@ -165,7 +165,8 @@ package enum AppliedSites {
             },
         ]
         let ports = Set(hints.first { !$0.isEmpty } ?? [])
-        // Prefer port 80, and also assume it if the image is missing, because a dry run doesn't fetch the image.
+        // Prefer port 80. Also assume port 80 if nothing specifies a port and the image is missing, because a dry run doesn't
+        // fetch the image.
         if ports.contains(80) || ports.isEmpty && image == nil && !configuration.image.name.isEmpty {
             return 80
         }

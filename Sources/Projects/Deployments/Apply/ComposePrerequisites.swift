@@ -76,8 +76,8 @@ package struct ComposePrerequisites {
 
     // MARK: Images
 
-    /// Fetches the exact images that are already deployed, so that reapplying an unchanged file changes nothing, whichever images
-    /// this manager has.
+    /// Fetches the exact images that are already deployed. Reapplying an unchanged file then changes nothing, even if this
+    /// manager has other versions of those images.
     private func fetchDeployedImages(_ workloads: [AppliedWorkload]) {
         let store = ImageStore(paths: paths)
         var seen: Set<ImageName> = []

@@ -1,5 +1,5 @@
-// Finds protective settings that have no effect. `mesh plan` and `mesh apply` warn about each, and the deployment order stores
-// it, so that `mesh check` fails until the file is fixed.
+// Finds data protection settings that have no effect. `mesh plan` and `mesh apply` warn about each setting. The deployment order
+// stores the warnings, so that `mesh check` fails until the file is fixed.
 
 import AgentLogic
 import Applications
@@ -14,7 +14,7 @@ package enum IgnoredSettings {
     /// The maximum number of ignored settings stored for one workload.
     package static let maximum = 16
 
-    /// Returns the `copies`, `backup` and `takeover` settings that don't cover all of their workload's data.
+    /// Returns the `copies`, `backup` and `takeover` settings that don't cover all of their workload's data, or that conflict.
     ///
     /// - Parameter isInDomain: whether the host is in a domain. A service that runs on every host is backed up only on a
     ///   standalone host.

@@ -55,7 +55,7 @@ package enum SecretAndConfigTracking {
         }
         let former = Set(specs.flatMap(places))
         guard !former.isEmpty else { return }
-        // Use `unlink`, which leaves a directory of the same name alone, because that would be a user's data.
+        // Use `unlink`, which doesn't remove a directory. A directory of the same name would be a user's data.
         for place in former.subtracting(StoredOrders.specs(in: paths).values.flatMap(places)) {
             unlink(place)
         }

@@ -51,8 +51,8 @@ package struct SharedNetworks {
         if hasCallers { report = table.text }
     }
 
-    /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no callers accepts itself,
-    /// because its own `mesh run` instances couldn't find it otherwise.
+    /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no other callers accepts
+    /// calls from itself, because its own `mesh run` instances couldn't find it otherwise.
     private static func acceptOneOffRuns(
         to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
         _ dormant: [String: [WorkloadName]]

@@ -1,5 +1,5 @@
-// Implements `volumes_from` for image-declared volumes. These are private to an instance unless another service inherits them.
-// They then get a name, like the anonymous volumes that the file declares.
+// Implements `volumes_from` for image-declared volumes. Such a volume is private to an instance unless another service inherits
+// it. An inherited volume gets a name, like the anonymous volumes that the file declares.
 
 import Applications
 import HostClient

@@ -11,7 +11,8 @@ package enum UnitSearch {
         "/lib/systemd/system", "/run/systemd/generator", "/run/systemd/generator.late",
     ]
 
-    /// Returns the path of the unit or init script for `name`. Returns `name` unchanged if it is already a path, or nothing is found.
+    /// Returns the path of the unit or init script for `name`. Returns `name` unchanged if it is a path or an existing file,
+    /// doesn't end in `.service`, or isn't found.
     package static func path(of name: String) -> String {
         guard name.hasSuffix(".service"), !name.contains("/"), FileStatus(name) == nil else { return name }
         let template = name.firstIndex(of: "@").map { String(name[...$0]) + ".service" } ?? name

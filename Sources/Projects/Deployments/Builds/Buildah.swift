@@ -117,7 +117,7 @@ struct Buildah {
             String.init)
     }
 
-    /// Runs buildah in an empty directory, because it looks for a Dockerfile in its working directory first.
+    /// Runs buildah in an empty directory, because buildah looks for a Dockerfile in its working directory first.
     private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ToolRun {
         try ToolRun.run(
             ImageSource.toolPrefix + [

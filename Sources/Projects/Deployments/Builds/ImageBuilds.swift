@@ -110,7 +110,8 @@ struct ImageBuilds {
 
     private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
 
-    /// The base images, by their names in the Dockerfile. buildah fetches any that has no stored image.
+    /// Returns the base images by their names in the Dockerfile, and first builds those that the project builds. buildah fetches
+    /// any base that has no stored image.
     private mutating func bases(
         of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
     ) throws(CommandError) -> Bases {

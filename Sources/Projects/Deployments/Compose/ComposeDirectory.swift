@@ -218,7 +218,7 @@ package struct ComposeDirectory {
         }
     }
 
-    /// Returns the text of an env file, or nil if the file doesn't exist.
+    /// Returns the text of an env file, or nil if the path doesn't exist or is a directory.
     package static func readEnvFile(_ path: String) throws(FileNote) -> String? {
         guard FileStatus(path)?.isDirectory == false else { return nil }
         let bytes: [UInt8]

@@ -37,7 +37,7 @@ struct ComposeDocument {
         do throws(ConfigurationProblem) {
             return try parseYAML(bytes, source)
         } catch {
-            // Retry with plain spaces, in case unusual ones caused the error.
+            // Retry with plain spaces, in case unusual space characters caused the error.
             if let plain = TextFileNormalizer.withPlainSpaces(bytes),
                 let values = try? parseYAML(plain, source)
             {

@@ -66,7 +66,7 @@ package struct ComposeEnvironment {
     /// Returns the shell's variables merged with those of the env files.
     ///
     /// - Parameters:
-    ///   - used: called with the name of each shell variable that a file refers to.
+    ///   - used: called with the name of each variable that a file refers to.
     ///   - missed: called for each unset variable that a file refers to.
     func variables(
         read: Reader, used: @escaping (String) -> Void = { _ in },

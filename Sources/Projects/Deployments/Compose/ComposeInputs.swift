@@ -4,7 +4,7 @@ import Applications
 import HostSupport
 import Volumes
 
-/// `@unchecked Sendable`: a project is read on one thread.
+/// The class is `@unchecked Sendable` because a project is read on a single thread.
 final class ComposeInputs: @unchecked Sendable {
     /// The variable that holds, in an exported project, the namespace that the project was exported from.
     static let exportVariable = "MESH_EXPORT_OF"
@@ -18,12 +18,12 @@ final class ComposeInputs: @unchecked Sendable {
     /// The shell's variables, plus those that an exported project supplies in their place.
     var shell: [String: String] = [:]
     var profiles: Set<String> = []
-    /// The files selected by command-line options, each list with the docker compose variable that would select the same files.
+    /// The files selected by command-line options. Each list comes with the docker compose variable that would select the same files.
     var choices: [(variable: String, paths: [String], separator: String)] = []
 
     var usesWorkingDirectory: Bool { usedNames.contains("PWD") }
 
-    /// Returns the shell variables that the project uses. `PWD` is omitted, because it must follow the checkout's location.
+    /// Returns the shell variables that the project uses. `PWD` is omitted, because its value must follow the checkout's location.
     func usedVariables(usesHome: Bool) -> [String: String] {
         var used: [String: String] = shell.filter {
             usedNames.contains($0.key) && $0.key != "PWD" || usesHome && $0.key == "HOME"

@@ -51,8 +51,8 @@ package struct KnownProjects {
         known.removeAll { $0.identity.namespace != identity.namespace }
         var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
         project.identity = identity
-        // Record the typed directory, because after the symbolic link is retargeted, this record may be the only way to tell
-        // which project the link referred to.
+        // Record the directory as the user typed it. After the symbolic link is retargeted, this record may be the only way to
+        // tell which project the link referred to.
         if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
             choice.linkTarget != nil
         {

@@ -16,7 +16,7 @@ package enum LogicalPath {
     }
 
     /// The working directory with symbolic links preserved. `PWD` is used only if it resolves to the current directory, because a
-    /// program may have changed directory without updating it.
+    /// program may have changed directory without updating `PWD`.
     private static var workingDirectory: String {
         let real: String = FilePath.resolved(".")
         guard let shell = getenv("PWD").map({ MountRoles.absolutePath(String(cString: $0), in: "/") }),

@@ -63,6 +63,7 @@ package struct ProjectNames {
     }
 
     /// Returns `NAMESPACE/NAME` if `text` is the unqualified name of one of the project's services or instances, otherwise nil.
+    /// Without compose files, any plausible service name is accepted.
     package func workload(called text: String) -> String? {
         guard !text.isEmpty, !text.contains(where: "/*?".contains) else { return nil }
         let bare: String = InstanceName(text).workload
@@ -80,7 +81,7 @@ package struct ProjectNames {
         return isOwn ? "\(namespace)/\(label)\(text.dropFirst(bare.count))" : nil
     }
 
-    /// Returns `NAMESPACE/NAME` if `text` is the unqualified name of one of the project's volumes, otherwise nil.
+    /// Returns `NAMESPACE/NAME` if `text` is, or may be, the unqualified name of one of the project's volumes. Otherwise returns nil.
     package func volume(called text: String) -> String? {
         guard !text.isEmpty, !text.contains("/") else { return nil }
         let isOwn: Bool =

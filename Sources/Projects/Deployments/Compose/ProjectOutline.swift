@@ -177,7 +177,7 @@ package struct ProjectOutline {
         transitiveClosure(of: chosen) { found, other in found.needs.contains(other.workload) }
     }
 
-    /// Returns `chosen` plus the active services that must restart when those restart.
+    /// Returns `chosen` plus the active services that must restart along with them.
     package func withRestartDependents(_ chosen: [Service]) -> [Service] {
         transitiveClosure(of: chosen) { found, other in
             other.isActive && other.follows.contains(found.workload)

@@ -14,8 +14,8 @@ package struct DockerClient {
 
     /// Creates a client without running any command, so the engine may still turn out to be unreachable.
     package init(unchecked line: String) throws(CommandError) {
-        // Find the real `docker` binary, because the name may be a symbolic link to mesh. This also applies after `sudo`, which
-        // drops the variable that bypasses those links.
+        // Find the real `docker` binary, because the name may be a symbolic link to mesh. Do so for `sudo docker` too, because
+        // `sudo` drops the variable that bypasses those links.
         let words: [String] = Spelling.words(line).map { $0 == "docker" ? RealDocker.program($0) ?? $0 : $0 }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = words.first, program != "docker",
@@ -46,7 +46,8 @@ package struct DockerClient {
         return { MonotonicTime.millisecondsExcludingSuspend() > deadline }
     }
 
-    /// Returns the output of `docker image inspect`: JSON null if the engine lacks the image or isn't running, and nil on a timeout.
+    /// Returns the output of `docker image inspect`. Returns JSON null if the engine lacks the image or isn't running, and nil on
+    /// a timeout.
     package func inspectImage(_ name: String) throws(CommandError) -> JSON? {
         let isLate: () -> Bool = DockerClient.makeTimeoutCheck(seconds: 10)
         let run = try ToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
@@ -106,7 +107,7 @@ package struct DockerClient {
             var isOpen: Bool = descriptor != nil
             DockerClient.read(output) { bytes in
                 hash.update(bytes)
-                // tar stops reading at the end of the archive, which padding may follow.
+                // Keep hashing after a failed write, because tar stops reading at the end of the archive, before any padding.
                 if isOpen, let descriptor { isOpen = FileBytes.write(bytes, to: descriptor) }
                 return true
             }

@@ -18,7 +18,8 @@ package struct DockerImage {
         (self.name, self.digest, self.tags) = (name, digest, tags)
     }
 
-    /// Returns the stored image, fetching it from another host if this host lacks it. Returns nil if no host has the image.
+    /// Returns the stored image, fetching it from another host if this host lacks it. If the digest isn't available from the
+    /// domain, returns the image that currently has the name. Returns nil if there is none, or if the fetch fails.
     package func storedImage(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }

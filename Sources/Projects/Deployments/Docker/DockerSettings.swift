@@ -42,7 +42,8 @@ package struct DockerSettings {
         (file, isFileBroken) = (parsed ?? .null, parsed == nil && content.contains("currentContext".utf8))
     }
 
-    /// The engine that docker's client would call. As in the client, `DOCKER_HOST` takes precedence over `DOCKER_CONTEXT`.
+    /// Returns the endpoint of the engine that docker's client would call. As in the client, `DOCKER_HOST` takes precedence over
+    /// `DOCKER_CONTEXT`.
     package func endpoint() throws(CommandError) -> Endpoint {
         if let address = variables["DOCKER_HOST"] { return Endpoint(address: address, source: "DOCKER_HOST") }
         guard variables["DOCKER_CONTEXT"] != nil || !isFileBroken else {

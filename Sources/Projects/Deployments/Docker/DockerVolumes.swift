@@ -218,7 +218,8 @@ package struct DockerVolumes {
         return digest
     }
 
-    /// The digest of a volume's files with their names, owners, modes and times, as `copy` returns it.
+    /// Returns the digest of a volume's files with their names, owners, modes and times. Copying the volume to mesh returns the
+    /// same digest.
     package func digest(of name: String) throws(CommandError) -> String {
         defer { try? removeTemporaries() }
         return try docker.digest(of: ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"])
@@ -253,8 +254,8 @@ package struct DockerVolumes {
             "\(label)container-number=\(mount.instance)")
     }
 
-    /// Creates a placeholder container, which never runs, for each instance with anonymous volumes. docker compose reuses
-    /// anonymous volumes only from the container that it replaces.
+    /// Creates a container that never runs for each instance with anonymous volumes. docker compose reuses anonymous volumes only
+    /// from a container that it replaces.
     package func addPlaceholders(for volumes: [EjectedVolume]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containers(of: first).isEmpty else { continue }

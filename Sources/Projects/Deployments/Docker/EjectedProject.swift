@@ -142,7 +142,7 @@ package struct EjectedProject {
         groups.first { $0.volumes.contains(title) && $0.home != ImageHost.ownName(paths) }
     }
 
-    /// Returns whether the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
+    /// Returns true if the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
     /// impossible.
     private mutating func shouldMoveHere(_ title: String, _ group: VolumeGroup) throws -> Bool {
         guard let domain, !isLocal else {
@@ -287,7 +287,7 @@ package struct EjectedProject {
             return image
         }
         guard images[index].digest != image.digest, image.digest != nil else { return image }
-        // Prefer the most recently stored image, because an older program may be unable to read the files of a newer one.
+        // Prefer the most recently stored image, because an older program may be unable to read the files of a newer program.
         func arrival(_ image: DockerImage) -> UInt64 {
             image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
         }

@@ -19,7 +19,8 @@ extension ChangePlan {
         return outcomes
     }
 
-    /// The output of `--dry-run`: one line per operation that changes something.
+    /// The output of `--dry-run`: one line for each workload that would run, stop or be removed, and for each removal of data or
+    /// of one-off runs.
     package var dryRunText: String {
         let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data", "end-runs"]
         return flattened.flatMap(\.jsonRows).flatMap { row -> [String] in

@@ -1,4 +1,4 @@
-// Requests other hosts to discard a project's data.
+// Asks other hosts to discard a project's data.
 
 import AgentLogic
 import HostClient
@@ -7,7 +7,7 @@ import Placement
 import Volumes
 
 extension DomainHosts {
-    /// Requests `host` to discard `data`, and returns one line of text per change.
+    /// Asks `host` to discard `data`, and returns one line of text per change.
     func discard(_ data: DataDiscardRequest, on host: String) throws(CommandError) -> [String] {
         try CommandError.withHostPrefix(host) {
             let link = try HostLink(to: host, runner.paths)

@@ -21,7 +21,8 @@ package struct EditAdvice {
         "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))"
     }
 
-    /// The command that moves the data back to the user's directory, or nil if that directory is in another checkout.
+    /// The command that moves the data back to the user's directory. Nil on a standalone host, or unless the mount has a required
+    /// origin directory on this host.
     private var moveBackCommand: String? {
         guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil

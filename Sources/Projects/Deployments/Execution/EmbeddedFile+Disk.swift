@@ -10,8 +10,8 @@ import SystemIO
 import Workloads
 
 extension EmbeddedFile {
-    /// Reads a file that a service mounts. Returns nil if the file belongs to mesh itself, or if a symbolic link points outside
-    /// `confinement`.
+    /// Reads a file that a service mounts. Returns nil if the file isn't a readable regular file within the size limit, belongs
+    /// to mesh itself, or resolves to a path outside `confinement`.
     init?(at path: String, confinement: String?, _ paths: MeshPaths) {
         self.init(at: path, as: "") { real in
             ![paths.state, paths.runtime, paths.domain].contains {
@@ -45,8 +45,8 @@ extension EmbeddedFile {
         return found.isEmpty ? nil : found
     }
 
-    /// - Parameter isAllowed: validates the real path of the opened file. The check follows the open, because a workload may
-    ///   change a symbolic link before the read.
+    /// - Parameter isAllowed: validates the real path of the file. The check runs after the file is opened, because a workload
+    ///   may change a symbolic link before the read.
     private init?(at path: String, as name: String, if isAllowed: (String) -> Bool) {
         // Open with `O_PATH` first, because opening a device or a pipe for reading could block or have side effects.
         let handle: Int32 = open(path, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)

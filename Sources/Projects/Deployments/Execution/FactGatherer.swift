@@ -39,8 +39,8 @@ struct FactGatherer {
     func facts(for intent: Intent) throws -> DomainFacts {
         let trust: TrustFiles? = try TrustFiles(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
-        // Only an invited host is limited to its issuer's names: the root key may deploy anything, and only invited hosts know of
-        // other hosts' workloads.
+        // Only an invited host is limited to the workload names that its issuer permits. A host with the root key may deploy
+        // anything, and only invited hosts know of other hosts' workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try awaitDomain(for: intent, isInvited: invited != nil)
@@ -51,7 +51,8 @@ struct FactGatherer {
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
-        // Defer the check of the invited names on a host that has yet to join the scheduling, until it knows its domain's workloads.
+        // If this host has yet to join the domain's scheduling, defer the check of its permitted names until it knows the
+        // domain's workloads.
         facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =
@@ -191,7 +192,7 @@ struct FactGatherer {
     }
 
     /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
-    /// new runner.
+    /// new runner. Returns true if the result is still unknown after that.
     private func keepsRunning(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?

@@ -28,8 +28,8 @@ package struct GatewayWait {
         self.hosts = hosts
     }
 
-    /// Waits for the spec's published ports, and returns nil once they listen on every live host, or else the failure. In a
-    /// domain, a port bound to one host's address has to open only on that host.
+    /// Waits for the spec's published ports. Returns nil once they listen on every live host, or else the failure. In a domain, a
+    /// port bound to one host's address has to open only on that host.
     package func waitForPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try waitForLocalPorts(of: spec) { return failure }
@@ -108,7 +108,7 @@ package struct GatewayWait {
         return failure
     }
 
-    /// Waits until the ports of stopped workloads are free for reuse.
+    /// Waits for up to three seconds until the ports of stopped workloads are free for reuse.
     package func waitUntilPortsClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {

@@ -52,7 +52,7 @@ package struct AppliedMounts {
     }
 
     /// Throws if a symbolic link points out of a writable bind mount. Secrets, env files and build contexts are checked too,
-    /// because their content reaches workloads as a mount's does.
+    /// because their content also reaches workloads.
     package static func rejectSymlinkEscapes(
         of workloads: [AppliedWorkload], _ compose: AppliedCompose?, _ directories: MeshPaths
     ) throws(CommandError) {
@@ -76,8 +76,8 @@ package struct AppliedMounts {
     }
 
     private static func storeMounts(_ mounts: [Mount], into workload: inout AppliedWorkload) {
-        // Record writable host-role mounts explicitly, because other hosts can't tell that a path is a socket or device here, and
-        // would treat it as data.
+        // Explicitly record writable mounts that have the `host` role. Other hosts can't tell that a path is a socket or device
+        // here, and would treat it as data.
         workload.spec.mounts = mounts.filter { mount in
             mount.needsExplicitRole || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly

@@ -38,8 +38,8 @@ package struct DataWarnings {
         }
     }
 
-    /// Returns a warning for each external volume that no host has. docker rejects such a file, but earlier releases ran it, so
-    /// the workload still runs, and fails `mesh check` until it is applied again.
+    /// Returns a warning for each external volume that no host has. docker rejects such a file, but earlier releases of mesh ran
+    /// it. The workload therefore still runs, but fails `mesh check` until it is applied again.
     package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
         -> [ConfigurationError]
     {

@@ -8,8 +8,7 @@ import Planning
 import Workloads
 
 package enum HostWorkloadSharing {
-    /// Makes this host participate in the domain after it has issued an invitation, as the invited hosts will, and shares its
-    /// workloads.
+    /// Makes this host participate in the domain and shares its workloads, after it has invited other hosts.
     ///
     /// - Returns: messages for the user who issued the invitation.
     package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {

@@ -100,7 +100,8 @@ package struct AppliedSources {
         "warning: mesh config export won't include these files: \(failure.what)"
     }
 
-    /// Archives the source files, and records the archive's digest in the workloads' specs.
+    /// Archives the source files, and records the archive's digest in the workloads' specs. Returns nil if there is nothing to
+    /// archive, or after adding a failure to `warnings`.
     package func pack(for workloads: inout [AppliedWorkload], _ paths: MeshPaths, warnings: inout [String])
         -> Archive?
     {
