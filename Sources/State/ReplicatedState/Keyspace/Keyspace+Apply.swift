@@ -3,8 +3,8 @@
 import Primitives
 
 extension Keyspace {
-    /// Applies mutations. They are trusted, but invalid ones are skipped rather than causing a trap. Watchers are notified, and
-    /// keys with blocked clients are added to `ready`.
+    /// Applies trusted mutations without recording them. Invalid ones are skipped rather than causing a trap. Watchers are
+    /// notified, and keys with blocked clients are added to `ready`.
     mutating func apply(_ mutations: [Mutation]) {
         let wasRecording = isRecording
         let before = selected
@@ -230,7 +230,8 @@ extension Keyspace {
         }
     }
 
-    /// Marks a key as ready, because it has new elements or its stream was deleted. Clients blocked on it are served after the command.
+    /// Marks a key as ready if clients are blocked on it, so that they are checked again after the command. Call this when a key
+    /// gets new elements or its stream is deleted.
     mutating func markKeyReady(_ key: ByteString) {
         guard !databases[selected].waiting.isEmpty, databases[selected].waiting.index(of: key) != nil else {
             return

@@ -49,7 +49,8 @@ extension Keyspace {
         return Int64(milliseconds.rounded(.up))
     }
 
-    /// Resolves negative indices, and clamps both to 0 ..< count; nil if the range is empty.
+    /// Converts inclusive Redis indices, where negative ones count from the end, into a range within `0..<count`. Returns nil if
+    /// the range is empty.
     static func clampedRange(_ start: Int64, _ end: Int64, count: Int) -> Range<Int>? {
         var start = start
         var end = end

@@ -37,7 +37,7 @@ struct KeyEventClasses: OptionSet, Sendable {
     static let new = KeyEventClasses(rawValue: 1 << 12)
     static let missed = KeyEventClasses(rawValue: 1 << 13)
 
-    /// The classes that Redis's letter `A` selects: all except key misses and new keys.
+    /// The classes that Redis's letter `A` selects: all event types except key misses and new keys.
     static let most: KeyEventClasses = [
         .generic, .string, .list, .set, .hash, .sorted, .expired, .evicted, .stream, .module,
     ]

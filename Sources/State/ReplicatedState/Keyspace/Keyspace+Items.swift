@@ -5,8 +5,8 @@ import Primitives
 extension Keyspace {
     // MARK: Lookup
 
-    /// Returns the key's index in `databases[selected].items`, or nil if it is missing or expired. The index is valid until a key
-    /// is added or removed.
+    /// Returns the key's index in `databases[selected].items`, or nil if the key is missing or expired. An expired key is
+    /// removed. The index is valid until a key is added or removed.
     @inline(__always)
     mutating func find(_ key: ByteString) -> Int? {
         guard let index = databases[selected].items.index(of: key) else { return nil }
@@ -91,7 +91,7 @@ extension Keyspace {
         return key
     }
 
-    /// Notifies the clients that watch the key.
+    /// Counts a change to the key, and records it for the clients that watch or track the key.
     mutating func markChanged(_ key: ByteString) {
         changes &+= 1
         if isTracked { recordChangedKey(key) }
@@ -103,7 +103,7 @@ extension Keyspace {
         guard let index = databases[selected].watched.index(of: key) else { return }
         let isGone = databases[selected].items.index(of: key) == nil
         for position in databases[selected].watched[index].value.indices {
-            // Removing a key that had already expired doesn't count as a change.
+            // If the key had already expired when WATCH was called, its removal doesn't count as a change.
             if databases[selected].watched[index].value[position].wasExpired {
                 databases[selected].watched[index].value[position].wasExpired = false
                 if isGone { continue }
@@ -173,7 +173,7 @@ extension Keyspace {
         return true
     }
 
-    /// The earliest expiry in any database.
+    /// The earliest expiry in any database; nil if there is none, or while a background job has locked any keys.
     var nextExpiry: Int64? {
         if large.locksKeys { return nil }
         var next: Int64?
@@ -184,7 +184,7 @@ extension Keyspace {
         return next
     }
 
-    /// Removes at most `count` expired keys, and returns their number.
+    /// Removes at most `count` expired keys, and returns their number. Removes none while a background job has locked any keys.
     mutating func removeExpiredKeys(atMost count: Int) -> Int {
         if large.locksKeys { return 0 }
         let before = selected
@@ -211,8 +211,8 @@ extension Keyspace {
         if mutationBytes > mutationBytesMaximum { dropOverwritten() }
     }
 
-    /// Drops recorded values that the next value overwrites. A loop that appends to a long string records the whole string each
-    /// time, and only the last one matters.
+    /// Drops recorded string values that a later mutation overwrites. For example, a loop that appends to a long string records
+    /// the whole string each time, and only the last value matters.
     private mutating func dropOverwritten() {
         var overwritten: Set<ByteString> = []
         var kept: [Mutation] = []

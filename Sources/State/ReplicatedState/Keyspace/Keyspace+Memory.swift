@@ -14,8 +14,8 @@ enum Footprint {
 
     /// Returns the estimated bytes that a key and its value use.
     ///
-    /// - Parameter hasReplicas: whether to add the replicated store's copies, which are strings where the keyspace has numbers or
-    ///   unpacked entries.
+    /// - Parameter hasReplicas: whether to add the bytes that the replicated store can't share with the keyspace. The store holds
+    ///   numbers and stream entries as strings.
     @inline(__always)
     static func estimatedBytes(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
         let own = Footprint.key &+ key.allocatedBytes &+ value.footprint

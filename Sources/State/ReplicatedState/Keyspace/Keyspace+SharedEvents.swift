@@ -12,7 +12,7 @@ import Primitives
 extension Keyspace {
     private static let eventsKey = ByteString([0, 0xE0])
 
-    /// Starts recording events for the other replicas. Called before the leader runs commands; `strong.sharedEvents` is cleared
+    /// Starts recording events for the other replicas. Call this before the leader runs commands, and clear `strong.sharedEvents`
     /// afterwards.
     mutating func beginSharingEvents() {
         strong.sharedEvents = strong.wantedEvents

@@ -37,7 +37,8 @@ package struct Keyspace {
     var selected = 0
     /// The current time, in milliseconds since 1970.
     var now: Int64 = 0
-    /// Keys whose expiry is before this time have expired. Equals `now`, unless expiry is decided elsewhere.
+    /// The cutoff for expiry: keys whose expiry is before this time have expired. Equals `now`, except under strong consistency,
+    /// where it is `Int64.min` unless the leader is running requests or expiring keys.
     var ends: Int64 = 0
     var dice: CommandRandom
     /// Whether the command may block. This is false inside a transaction or a script.
@@ -48,8 +49,8 @@ package struct Keyspace {
 
     /// The commands' changes, in order, if they are recorded.
     package var mutations: [Mutation] = []
-    /// The item index of the key of each leading mutation that sets a string. This is a lookup hint for the eventually consistent
-    /// store, which receives the same keys in the same order and so usually has them at the same index.
+    /// The item index of the key of each leading mutation that sets a string. The eventually consistent store uses these as
+    /// lookup hints: it receives the same keys in the same order, so it usually has them at the same indices.
     var mutationPositions: ContiguousArray<Int> = []
     /// The approximate size of the values in `mutations`, in bytes.
     var mutationBytes = 0

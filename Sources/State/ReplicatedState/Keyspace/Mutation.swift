@@ -18,7 +18,8 @@ import Primitives
 package enum Mutation: Hashable, Sendable {
     /// Deletes the key, its value and its expiry.
     case delete(ByteString)
-    /// Deletes the key because it expired. Under `eventual` consistency, only the replica that set the winning expiry replicates this.
+    /// Deletes the key because it expired. Under `eventual` consistency, the replica that set the winning expiry replicates the
+    /// deletion. Other replicas do so only if that replica has left or is late.
     case expire(ByteString)
     /// Deletes every key.
     case deleteAll

@@ -1,4 +1,4 @@
-// Hashes (t_hash.c).
+// Hash commands (Redis's t_hash.c).
 
 import Primitives
 
@@ -188,7 +188,8 @@ extension Keyspace {
         return (Int(try validatedSampleCount(count)), arguments.count == 4)
     }
 
-    /// Rejects a very negative count, which would otherwise allow a reply of any size.
+    /// Returns `count`, or throws if it is below `-Limits.stateSampleMaximum`. A negative count allows repeated elements, so it
+    /// could otherwise request a reply of any size.
     func validatedSampleCount(_ count: Int64) throws(RedisError) -> Int64 {
         guard count >= -Int64(Limits.stateSampleMaximum) else {
             throw RedisError("value is out of range")
@@ -201,7 +202,7 @@ extension Keyspace {
         guard total > 0 else { return [] }
         if count < 0 { return (0..<(0 - count)).map { _ in dice.nextInt(total) } }
         if count >= total { return Array(0..<total) }
-        // Floyd's algorithm: every index below `total` is equally likely.
+        // Floyd's algorithm, which picks a small uniform sample without listing all indices.
         if count < total / 4 {
             var seen = Set<Int>()
             var chosen: [Int] = []

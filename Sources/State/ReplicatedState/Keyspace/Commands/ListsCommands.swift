@@ -1,4 +1,4 @@
-// Lists (t_list.c), except for the blocking commands.
+// List commands (Redis's t_list.c), except for the blocking ones.
 
 extension Keyspace {
     private mutating func findListForRead(_ key: ByteString) throws(RedisError) -> ListObject? {
@@ -80,7 +80,7 @@ extension Keyspace {
         return element
     }
 
-    /// Pops one element, but leaves an emptied list in place until the caller calls `finishCollectionChange`.
+    /// Pops one element, but leaves an emptied list in place. Call `finishCollectionChange` afterwards.
     mutating func popKeepingEmptyList(_ key: ByteString, _ object: ListObject, _ end: ListEnd) -> ByteString {
         record(
             .removeElements(mutationKey(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))

@@ -1,4 +1,4 @@
-// Sets (t_set.c).
+// Set commands (Redis's t_set.c).
 
 extension Keyspace {
     private mutating func findSetForRead(_ key: ByteString) throws(RedisError) -> SetObject? {
@@ -152,7 +152,7 @@ extension Keyspace {
 
     // MARK: Union, intersection and difference
 
-    /// The raw values are spelled as in the commands' names.
+    /// An operation that combines sets. The raw values are spelled as in the commands' names, such as `inter` in SINTER.
     enum SetOperation: String {
         case union
         case intersection = "inter"

@@ -1,4 +1,4 @@
-// SORT and SORT_RO (sort.c).
+// SORT and SORT_RO (Redis's sort.c).
 
 extension Keyspace {
     private struct SortOptions {

@@ -16,7 +16,7 @@ struct ScoreBounds {
         let digits = isOpen ? ByteString(Array(text.bytes.dropFirst())) : text
         // C's strtod reads an empty string as zero.
         if digits.count == 0 { return (0, isOpen) }
-        // Unlike a score, a bound may overflow.
+        // Unlike a score, a bound may be outside the range of a Double, and then counts as infinite or zero.
         if let value = digits.double { return (value, isOpen) }
         guard let value = digits.withUnsafeBytes({ DecimalText.numericText($0).flatMap { Double($0) } }),
             !value.isNaN
@@ -78,7 +78,7 @@ struct LexicographicBounds {
 }
 
 extension Keyspace {
-    /// The raw values are spelled as in the commands' names.
+    /// How a range of a sorted set is given. The raw values are spelled as in the commands' names, such as `lex` in ZREMRANGEBYLEX.
     enum RangeKind: String {
         case rank, score
         case name = "lex"

@@ -1,4 +1,4 @@
-// Sorted sets: members and their scores (t_zset.c).
+// Sorted set commands (Redis's t_zset.c).
 
 extension Keyspace {
     mutating func findSortedSetForRead(_ key: ByteString) throws(RedisError) -> SortedSetObject? {

@@ -15,7 +15,8 @@ extension Keyspace {
         if isRecording { record(change.mutation(of: mutationKey(open.key), open.group.name)) }
     }
 
-    /// Accounts for a command's change to the group. As in Redis, clients that watch or track the key aren't notified.
+    /// Counts a command's change to the group, and updates the key's memory footprint. As in Redis, clients that watch or track
+    /// the key aren't notified.
     mutating func noteGroupChanged(_ open: StreamGroupContext) {
         changes &+= 1
         if let index = databases[selected].items.index(of: open.key) { updateFootprint(at: index) }
@@ -50,7 +51,8 @@ extension Keyspace {
         return true
     }
 
-    /// Removes the group's record that an entry is done, and any delivery record that it was masking.
+    /// Removes the group's record that an entry was acknowledged. Also removes the entry's delivery record if the acknowledgement
+    /// was hiding it.
     mutating func removeDoneRecord(_ id: EntryID, _ open: StreamGroupContext) {
         guard let done = open.group.done[id] else { return }
         if open.group.deliveries[id]?.fingerprint == done { applyGroupChange(open, .delivery(id, nil)) }
@@ -74,7 +76,8 @@ extension Keyspace {
         case (_, _?, nil): notify(.stream, "xgroup-destroy", key)
         case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
             notify(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
-        // Notify only under eventual consistency, because under strong consistency every delivery moves the start.
+        // Notify only under eventual consistency. Under strong consistency, every delivery moves the group's start position,
+        // which isn't an XGROUP SETID.
         case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
             notify(.stream, "xgroup-setid", key)
         default: break
@@ -156,7 +159,7 @@ extension Keyspace {
         if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
         let open = StreamGroupContext(
             key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
-        // Remove records that one replica wrote while another destroyed a group of this name.
+        // Remove leftover records, which one replica may have written while another destroyed an earlier group of this name.
         for removal in open.group.records(removing: true) { applyGroupChange(open, removal) }
         applyGroupChange(open, .start(position.id, read: position.read))
         noteGroupChanged(open)

@@ -202,7 +202,8 @@ extension Keyspace {
             }
         }
         if settings.hasReplicas { return applyGroupChange(open, .progress(position)) }
-        // A store that used to be eventually consistent may still have undelivered entries below the highest delivered ID.
+        // Set the position to the last entry delivered now, even if the old position was higher. A store that used to be
+        // eventually consistent may still have undelivered entries below the old position.
         position.id = stream[positions[positions.count - 1]].id
         setGroupPosition(open, to: position)
     }
@@ -246,7 +247,7 @@ extension Keyspace {
             guard deliver(read, of: key, object, after: .greatest) else { return false }
             insertReplyHeader(1, at: start)
         } else {
-            // The stream may still exist, because an expired key isn't removed while a job holds it.
+            // The stream may still exist, because an expired key isn't removed while a background job has locked it.
             guard let error = missingGroupError(of: read.group, key, in: selected) else { return false }
             reply.error(error.text)
         }

@@ -121,8 +121,10 @@ extension Keyspace {
         var limit: Int?
     }
 
-    /// Parses MAXLEN and MINID with their options, and any that `other` accepts, and advances `index` past them. Without `other`
-    /// nothing may follow.
+    /// Parses MAXLEN or MINID with their options, and advances `index` past them. Returns nil if neither is given.
+    ///
+    /// - Parameter other: accepts additional options. Parsing stops at the first argument that it rejects. If `other` is nil, any
+    ///   other argument is a syntax error.
     private func parseTrimOptions(
         _ index: inout Int, other: ((ByteString) -> Bool)? = nil
     ) throws(RedisError) -> TrimOptions? {
@@ -336,7 +338,8 @@ extension Keyspace {
 
     // MARK: Parsing entry IDs
 
-    /// Parses `ms-seq`. `ms` alone gets the given sequence; `-` and `+`, where allowed, are the least and greatest ids.
+    /// Parses a stream ID of the form `ms-seq`. `ms` alone gets the given sequence. If `knowsEnds` is true, `-` and `+` are the
+    /// least and greatest IDs.
     static func streamID(
         _ text: ByteString, sequence: UInt64, knowsEnds: Bool = false
     ) throws(RedisError) -> EntryID {

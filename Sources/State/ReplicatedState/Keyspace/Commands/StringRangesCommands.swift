@@ -46,7 +46,7 @@ extension Keyspace {
 
     /// Modifies a string's bytes, in place unless they are shared, and returns the new string.
     ///
-    /// - Parameter notes: whether to mark the key as changed. If false, the caller must do so.
+    /// - Parameter notes: whether to mark the key as changed. If false, call `markChanged` afterwards if the bytes have changed.
     mutating func editString(
         at index: Int, notes: Bool = true, _ change: (inout [UInt8]) -> Void
     ) -> ByteString {

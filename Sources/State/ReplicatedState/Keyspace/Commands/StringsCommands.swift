@@ -216,7 +216,8 @@ extension Keyspace {
 extension HashTable.Entry where Value == Keyspace.Item {
     /// Replaces a value of any type with a string, leaving the expiry unchanged.
     ///
-    /// This is a single call, because each access from the keyspace to an item performs uniqueness checks on three arrays.
+    /// All steps are in this single method for speed: each access from the keyspace to an item performs uniqueness checks on
+    /// three arrays.
     fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {

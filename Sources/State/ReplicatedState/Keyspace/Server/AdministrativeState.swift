@@ -27,7 +27,7 @@ final class AdministrativeState {
     var held: [ClientID] = []
     /// The time of the next check for idle connections.
     var nextIdleLook: MonotonicTime?
-    /// The error from the running script's last command, which has already been counted in the statistics.
+    /// The last error that a command of the running script returned. That error is already counted in the statistics.
     var scriptError: ByteString?
     /// The keys that the running script declared.
     var scriptKeys: [ByteString] = []
@@ -35,7 +35,7 @@ final class AdministrativeState {
 
 /// The server's access to clocks and randomness. The defaults are for simulations, in which commands take no time.
 package struct StateSystemServices: Sendable {
-    /// Returns monotonic time in nanoseconds. Called once for each command.
+    /// Returns monotonic time in nanoseconds, for measuring how long commands take.
     package var clock: @convention(c) () -> UInt64 = { 0 }
     /// Returns the system and user CPU time of the process, in microseconds.
     package var processorTime: (@Sendable () -> (system: Int, user: Int))?

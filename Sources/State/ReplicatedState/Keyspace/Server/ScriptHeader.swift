@@ -1,6 +1,7 @@
 /// A script's shebang line, which names its engine and flags, such as `#!lua flags=no-writes,allow-oom` (Redis's script.c and eval.c).
 struct ScriptHeader {
-    /// Whether the script has no shebang line. If so, nothing is checked up front, and each command is checked when it is called.
+    /// Whether the script has no shebang line. Such a script isn't checked before it starts; each of its commands is checked when
+    /// it is called.
     var isAbsent = true
     var writesNothing = false
     var runsWithoutMemory = false

@@ -1,4 +1,5 @@
-/// A library loaded by FUNCTION LOAD. Its function list is stored with its code, so that replicas needn't run the code to learn it.
+/// A library loaded by FUNCTION LOAD. The list of its functions is stored with its code, so that replicas needn't run the code to
+/// find them.
 struct ScriptLibrary {
     struct Function {
         let name: ByteString

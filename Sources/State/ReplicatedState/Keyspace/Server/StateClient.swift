@@ -36,7 +36,7 @@ final class StateClient {
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
     var user = AccessUser.defaultName
-    /// Whether the client has authenticated, rather than being the default user because that needs no password.
+    /// Whether the client has logged in with credentials, rather than getting the default user's passwordless access.
     var hasSignedIn = false
     var noEvict = false
     var replies = ReplyMode.all
@@ -52,8 +52,8 @@ final class StateClient {
     var isStalled = false
     /// The deadline of a blocking command, across its retries.
     var waitDeadline: MonotonicTime?
-    /// The index of the last log entry that the client's output reflects. Under eventual consistency, the number of the last
-    /// large batch.
+    /// The index of the last Raft log entry that the client's output reflects. Under eventual consistency, the number of the last
+    /// background batch of mutations that it reflects. The output is held back until that entry or batch is committed.
     var seen: UInt64 = 0
 
     // MARK: Transactions, blocking and subscriptions

@@ -1,4 +1,4 @@
-// Commands that run in a background job, and requests that wait for a job's locked keys; see LargeWork.swift.
+// Commands that run in a background job, and requests that wait for a job's locked keys; see BackgroundWorkState.swift.
 import Primitives
 
 /// The server's bookkeeping for background jobs.
@@ -96,7 +96,7 @@ extension StateServer {
     // MARK: Commands
 
     /// Starts a background job for the command that has just deferred its work. If any keys are already locked, the request waits
-    /// instead.
+    /// instead. If the client has used CLIENT REPLY to suppress replies, the command runs immediately without a job.
     mutating func startJob(for client: StateClient) {
         keyspace.large.isDeferred = false
         guard let command = keyspace.command else { return }

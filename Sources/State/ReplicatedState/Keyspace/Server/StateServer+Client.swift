@@ -12,7 +12,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    /// A command of Redis 7.2, supported because current client libraries send it first.
+    /// Implements CLIENT SETINFO of Redis 7.2, because current client libraries send it when they connect.
     mutating func setClientInfo() throws(RedisError) {
         let option = keyspace.arguments[2]
         let value = keyspace.arguments[3]

@@ -8,7 +8,7 @@ extension StateServer {
         removeClient(client)
     }
 
-    /// Removes every reference to the client: its blocked command, watches, tracking, monitor and subscriptions.
+    /// Removes the client from the server, together with its blocked command, watches, tracking, monitor and subscriptions.
     mutating func removeClient(_ client: StateClient) {
         unblock(client)
         unwatch(client)

@@ -3,7 +3,8 @@
 import Primitives
 
 extension StateConfiguration {
-    /// The default values of settings that programs read, or set to their current value. Only those in `effective` have an effect.
+    /// The default values of settings that clients read with CONFIG GET, or set to their current value. Only the settings in
+    /// `effective` have an effect.
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
@@ -44,7 +45,7 @@ extension StateConfiguration {
 }
 
 extension StateServer {
-    /// Numeric settings that have an effect, by name, including the older names of Redis 6.
+    /// The numeric settings that are stored in `KeyspaceSettings`, by name, including the older names of Redis 6.
     private static let numbers:
         [(name: String, path: any WritableKeyPath<KeyspaceSettings, Int> & Sendable)] = [
             ("hash-max-listpack-entries", \.hashListpackEntries),
@@ -63,7 +64,7 @@ extension StateServer {
             ("proto-max-bulk-len", \.stringBytesMaximum),
         ]
 
-    /// Every setting with its value, in order.
+    /// Every setting with its value, sorted by name.
     private var settings: [(name: String, value: ByteString)] {
         var all = configuration.remembered
         all += Self.numbers.map { ($0.name, ByteString(String(keyspace.settings[keyPath: $0.path]))) }

@@ -12,7 +12,7 @@ extension StateServer {
         } else if word.equalsKeyword("object"), arguments.count >= 3 {
             try describeObject(arguments[2])
         } else if word.equalsKeyword("sleep"), arguments.count == 3 {
-            // The event loop doesn't really sleep. A test only needs a period in which no command runs.
+            // The `sleep` hook implements the pause, because a test only needs a period in which no command runs.
             try sleep(arguments[2])
         } else if word.equalsKeyword("protocol"), arguments.count == 3 {
             try debugProtocol(arguments[2])

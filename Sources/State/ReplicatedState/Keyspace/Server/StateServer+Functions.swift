@@ -1,4 +1,4 @@
-// FUNCTION and FCALL. Libraries are entries of the catalog; the engine loads one when it is first called.
+// FUNCTION and FCALL. Function libraries are stored as entries of the `Catalog`.
 
 import Primitives
 

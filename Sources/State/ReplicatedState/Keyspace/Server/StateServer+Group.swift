@@ -3,10 +3,10 @@
 // Theory of operation
 //
 //   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
-//   postponed, and the owner collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection. If any
-//   request of a batch may write, the Raft leader runs them all (`execute`) and sends back the answers (`answer`). If they only
-//   read, they run locally once this replica has applied all previously acknowledged writes (`read`). Meanwhile the connection's
-//   next requests wait, so that replies stay in order.
+//   postponed, and the replica collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection.
+//   If any request of a batch may write, the Raft leader runs them all (`execute`) and sends back the answers
+//   (`handleLeaderAnswer`). If they only read, they run locally once this replica has applied all previously acknowledged
+//   writes (`runPendingReads`). Meanwhile the connection's next requests wait, so that replies stay in order.
 //
 //   A blocking command doesn't wait at the leader. The leader replies with the keys that it is blocked on, and it is sent again
 //   once one of them has data on this replica.
@@ -61,7 +61,7 @@ extension StateServer {
         {
             postpone(command, way)
         } else {
-            // The reply, even an error, must follow the earlier requests' replies.
+            // Queue the request even if it is invalid, because its reply must follow the replies of the earlier requests.
             current.postponed.append(PostponedCall(words: keyspace.arguments, way: .behind))
             current.isStalled = true
         }
@@ -108,8 +108,8 @@ extension StateServer {
         askers.append(client.id)
     }
 
-    /// Returns whether the script is cached, caching a valid EVAL script first. The text is needed because the leader may not
-    /// have it. A script that can't run is rejected locally.
+    /// Returns whether the script is cached, after caching a valid EVAL script. The script's text must be forwarded, because the
+    /// leader may not have it. If the result is false, the request is rejected locally.
     private mutating func ensureScriptCached(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
@@ -172,7 +172,7 @@ extension StateServer {
         return .calls(client.id, isGuarded ? prefixedWithUser(calls, by: client) : calls)
     }
 
-    /// Gives a client the leader's answer; see `answer`.
+    /// Appends the leader's replies to the client's output, and continues with its next requests; see `handleLeaderAnswer`.
     mutating func deliver(_ answer: ForwardedCallsReply, to id: ClientID) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let expected = count - (answer.waiting == nil ? 0 : 1)
@@ -362,7 +362,8 @@ extension StateServer {
         }
     }
 
-    /// Whether the command would change the connection, which the leader doesn't have.
+    /// Returns whether the command would change the client's connection. The leader can't run such a command, because the
+    /// connection may be on another replica.
     private func changesConnectionState(_ command: RedisCommand) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
         return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)

@@ -197,7 +197,8 @@ extension StateServer {
         updateCommandGuards()
     }
 
-    /// Queues a MONITOR line for a call of the current client. A call forwarded to the leader is shown on its client's replica.
+    /// Queues a MONITOR line for a call of the current client. A forwarded call is shown on the replica that its client is
+    /// connected to, not on the leader.
     func queueMonitorLine(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
         guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
             current !== guest || keyspace.isInScript,

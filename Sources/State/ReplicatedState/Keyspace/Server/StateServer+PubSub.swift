@@ -146,7 +146,7 @@ extension StateServer {
         }
     }
 
-    /// Sends a push message.
+    /// Appends a push message to the client's output. Closes the connection instead if it has too much unsent output.
     mutating func push(to client: StateClient, _ write: (inout RESPWriter) -> Void) {
         if client.isClosing { return }
         let origin = current

@@ -80,7 +80,7 @@ extension StateServer {
         waiting.append(client.id)
     }
 
-    /// Finishes a call into the server by running the requests of the clients that it has woken.
+    /// Runs the requests of the clients in `woken`, which the current event has unblocked, and then resets the current client.
     mutating func processWokenClients() {
         if keyspace.isTracked { sendInvalidations() }
         // This loop terminates, because a client that is woken again has consumed some of its input.
@@ -121,7 +121,7 @@ extension StateServer {
                 + (keyspace.isInScript ? "" : ", or raise `memory` in the workload's config"))
     }
 
-    /// CLIENT REPLY: discards the reply. Messages of SUBSCRIBE and its relatives aren't replies, and are sent regardless.
+    /// Discards the reply if CLIENT REPLY has suppressed it. The confirmations of SUBSCRIBE and related commands are sent regardless.
     private mutating func applyReplyMode(
         _ client: StateClient, _ mode: StateClient.ReplyMode, from start: Int
     ) {
@@ -269,7 +269,8 @@ extension StateServer {
         if isRefused { throw .noMemory }
     }
 
-    /// Checks for commands that a replicated state can't run, or can't run atomically.
+    /// Throws if the command isn't available under the state's consistency. Also applies the `conditional` policy to commands
+    /// that are atomic only on this replica.
     private mutating func checkConsistencyAllows(_ command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
             throw RedisError(
@@ -329,7 +330,7 @@ extension StateServer {
 }
 
 extension RedisCommand {
-    /// Returns whether this call's effect depends on the data that it finds; see `Condition`.
+    /// Returns whether this call's effect depends on the existing data, as with SET NX; see `Condition`.
     func isConditional(_ arguments: ContiguousArray<ByteString>) -> Bool {
         switch conditional {
         case .never: return false

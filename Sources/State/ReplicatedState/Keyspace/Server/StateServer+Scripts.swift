@@ -7,7 +7,7 @@ package protocol ScriptEngine: AnyObject {
     /// Returns nil if the script can be run, and otherwise Redis's error message without its error code.
     func validationError(of script: ByteString) -> String?
 
-    /// Runs the code of a library, which registers its functions.
+    /// Runs a library's code, and returns the functions that the code registers, or the error.
     func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult
 
     /// Runs a script, and returns the reply to the client, encoded in RESP `version`. `call` runs one command for the script, and
@@ -154,7 +154,7 @@ extension StateServer {
             changesBefore: keyspace.changes)
     }
 
-    /// Runs a command for a script. The reply goes to the script, not to the client.
+    /// Runs a command for a script, and returns the command's reply instead of sending it to the client.
     private mutating func callFromScript(
         _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRestrictions
     ) -> [UInt8] {

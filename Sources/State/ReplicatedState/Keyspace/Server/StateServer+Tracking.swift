@@ -179,8 +179,8 @@ extension StateServer {
 
     // MARK: Tracking reads and sending invalidations
 
-    /// Runs after each command, also within transactions and scripts. Queues notices for the keys that it changed, and remembers
-    /// the keys that it read.
+    /// Updates client tracking after a command, also within transactions and scripts. Queues invalidations for the keys that the
+    /// command changed, and records the keys that it read.
     mutating func updateTracking(_ command: RedisCommand) {
         invalidateChangedKeys(by: current)
         guard let options = current.tracking, options.tracksReads, command.flags.contains(.readonly),
@@ -193,8 +193,8 @@ extension StateServer {
         evictExcessTrackedKeys()
     }
 
-    /// Invalidates, right after the reply, each key that a call forwarded to the Raft leader may have read. The leader doesn't
-    /// know that the client caches keys.
+    /// Queues an invalidation for each key that a call forwarded to the Raft leader may have read. Such reads can't be tracked,
+    /// because the leader doesn't know that the client caches keys.
     mutating func invalidateLeadersReads(_ words: ContiguousArray<ByteString>, of client: StateClient) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
@@ -273,10 +273,11 @@ extension StateServer {
         invalidations.append(Invalidation(client: id, keys: [key]))
     }
 
-    /// Sends the invalidations that had to wait for a request's reply.
+    /// Finishes client tracking for a request: sends the invalidations that had to wait for its reply, and resets a CLIENT
+    /// CACHING choice that has been used.
     mutating func finishTracking(_ client: StateClient) {
         sendInvalidations()
-        // Reset CLIENT CACHING only after the next request has run. Under strong consistency it may still be postponed.
+        // Reset CLIENT CACHING only after the next request has run. Under strong consistency, that request may still be postponed.
         guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
         else { return }
         if client.tracking?.isCachingNew == false { client.tracking?.caching = nil }

@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateServer {
-    /// Blocks the current command's client, at the end of each key's queue.
+    /// Blocks the current client on the keys in `keyspace.wait`, by appending it to each key's wait queue.
     mutating func blockCurrentClient() {
         guard let wait = keyspace.wait else { return }
         keyspace.wait = nil
@@ -24,7 +24,7 @@ extension StateServer {
         }
     }
 
-    /// Removes a client from the queues that it waits in.
+    /// Removes a blocked client from its wait queues, and lets its next requests run.
     mutating func unblock(_ client: StateClient) {
         guard let blocked = client.blocked else { return }
         removeFromWaitQueues(client)

@@ -20,11 +20,12 @@ struct BlockedClientWakeups {
         let client: ClientID
         let answer: ForwardedCallsReply
         var waiters: [ClientID]
-        /// The remaining number of BLMOVE hops for which the reply also waits for the next blocked client.
+        /// How many more times this reply may be held for another client that a woken BLMOVE wakes in turn.
         var moves = 16
     }
 
-    /// The woken clients whose repeated request is in flight, and the keys that they waited for. Never iterated in dictionary order.
+    /// The woken clients whose requests are being sent to the leader again, with the keys that they waited for. Results must not
+    /// depend on this dictionary's order.
     var woken: [ClientID: WokenClient] = [:]
     var held: [HeldAnswer] = []
 }
@@ -50,8 +51,8 @@ extension StateServer {
         enqueueForRaft(client)
     }
 
-    /// Delivers the leader's answer, which must be committed and applied locally. The answer is held while clients that it woke
-    /// are being served.
+    /// Delivers the leader's answer to a client. The request's changes must already be committed and applied locally. If the
+    /// request woke blocked clients, the answer is held until those are served.
     package mutating func handleLeaderAnswer(_ id: ClientID, _ answer: ForwardedCallsReply, now: Now) {
         setTime(now)
         if wakeups.woken.isEmpty {

@@ -7,11 +7,11 @@
 //   it as the sidecar does.
 //
 //   While a connection's requests run, its output buffer is swapped into the keyspace's reply buffer, and its parser into the
-//   server. `enter` switches the reply buffer between connections, and is the only way to reply to another connection.
+//   server. `setCurrentClient` switches the reply buffer between connections, and is the only way to reply to another one.
 //
 //   Within one call, the connection's requests run in order, each followed by the blocked clients that it wakes. Then the
-//   requests that those clients had sent meanwhile run. `mutations` lists the changes in that order. A shell that makes writes
-//   durable before answering collects the mutations first, and the output once they are on disk.
+//   requests that those clients had sent meanwhile run. `takeMutations` returns the changes in that order. A shell that makes
+//   writes durable before answering collects the mutations first, and the output once they are on disk.
 //
 //   Memory: a connection's output is bounded, because its requests aren't run while the output exceeds its limit or the shell
 //   can't send it. Input is still read meanwhile, up to a fraction of `memory` for all connections, because clients send long
@@ -19,8 +19,8 @@
 
 import Primitives
 
-/// The Redis-compatible server of a state. This struct must not be copied. It isn't `~Copyable` only because checking that for it
-/// and the replica structs would double the module's compile time.
+/// The Redis-compatible server of a state. This struct must not be copied. Declaring it and the replica structs `~Copyable` would
+/// enforce that, but would double the module's compile time.
 package struct StateServer {
     package var keyspace: Keyspace
     package var configuration: StateConfiguration
@@ -31,7 +31,7 @@ package struct StateServer {
     /// A cache of the last command lookup: the name as sent, and the command found.
     var called: (word: ByteString, command: RedisCommand)
 
-    /// The open connections. Never iterated in dictionary order, which varies between runs.
+    /// The open connections. Results must not depend on this dictionary's order, which varies between runs.
     var clients: [ClientID: StateClient] = [:]
     /// The client whose requests are running.
     var current: StateClient
@@ -83,10 +83,10 @@ package struct StateServer {
     package var committed: UInt64 = .max
 
     let administration = AdministrativeState()
-    /// Whether commands need extra checks, because there are ACL users, monitors or a pause.
+    /// Whether commands need extra checks, because there are monitors, a pause is active, or ACL users have ever been defined.
     var isGuarded = false
-    /// The clock reading at the end of the last command, and the duration in nanoseconds from which a command is passed to
-    /// SLOWLOG, LATENCY and MONITOR.
+    /// `tick` is the clock reading at the end of the last command. `observedDuration` is the run time, in nanoseconds, from which
+    /// a command is passed to SLOWLOG, LATENCY and MONITOR.
     var tick: UInt64 = 0
     var observedDuration = UInt64.max
     /// The time at which CLIENT PAUSE ends or idle connections are next checked, whichever is earlier.
@@ -139,7 +139,7 @@ package struct StateServer {
 
     // MARK: Connections
 
-    /// Registers a new connection. Returns nil if the connection limit is reached, in which case the caller closes it.
+    /// Registers a new connection. Returns nil if the connection limit is reached; the connection's socket must then be closed.
     package mutating func open(address: String, localAddress: String, now: Now) -> ClientID? {
         setTime(now)
         guard clients.count < configuration.clientsMaximum else {
@@ -167,7 +167,8 @@ package struct StateServer {
         processWokenClients()
     }
 
-    /// Returns whether to read from this connection. The method is `mutating` only to avoid copying the server; see `processRequests`.
+    /// Returns whether to read from this connection. The method is `mutating` only to avoid copying the server; see
+    /// StateServer+Requests.swift.
     package mutating func wantsInput(_ id: ClientID) -> Bool {
         guard let client = clients[id] else { return false }
         if client.isClosing { return false }
@@ -232,7 +233,8 @@ package struct StateServer {
 
     // MARK: Output and mutations
 
-    /// Passes each connection's pending output to `visit` and discards it. `closes` says that the connection must then be closed.
+    /// Passes the connections' pending output to `visit`, and discards it. Output that is paused or not yet committed stays
+    /// pending. If `closes` is true, the connection must be closed afterwards.
     package mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let taken = listed
         listed.removeAll(keepingCapacity: true)

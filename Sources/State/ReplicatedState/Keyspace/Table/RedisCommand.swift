@@ -64,14 +64,14 @@ final class RedisCommand: Sendable {
         case container
     }
 
-    /// Whether the command's effect depends on a condition that two replicas may both find true: under `eventual` such a command
-    /// is atomic on its own replica only.
+    /// Describes when a command's effect depends on a condition that two replicas may both find true, as with SET NX. Under
+    /// `eventual` consistency, such a command is atomic on its own replica only.
     enum Condition: Sendable {
         case never, always
         /// The command is conditional if one of these keywords is among its options.
         case withWords([StaticString])
-        /// The command is conditional if one of these keywords is among the options between the key and the members, which may be
-        /// spelled like options. `among` lists the other options.
+        /// The command is conditional if one of these keywords is among the options right after the key. Later arguments don't
+        /// count, because a member may be spelled like an option. `among` lists the other options that may come first.
         case withLeadingWords([StaticString], among: [StaticString])
     }
 
@@ -151,7 +151,8 @@ struct KeySpec {
         }
     }
 
-    /// Returns the indices of the keys in a call, or nil if the arguments don't fit this specification.
+    /// Returns the indices of the keys in a call, or nil if the arguments don't fit this specification. The result is empty if
+    /// the keys' start is unknown, or its keyword is absent.
     func positions(in arguments: ContiguousArray<ByteString>) -> [Int]? {
         guard let begin = searchStartIndex(arguments) else { return [] }
         let isCounted = find.first == "#"

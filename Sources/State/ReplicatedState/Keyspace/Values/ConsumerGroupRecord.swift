@@ -11,12 +11,12 @@
 enum ConsumerGroupRecord {
     /// The group delivers the entries after this ID. `read` is the number of entries read up to it.
     case start(EntryID, read: Int64?)
-    /// The highest delivered ID, used when deliveries don't move the group's start (under eventual consistency).
+    /// The highest delivered ID. Used under eventual consistency, where deliveries don't change the group's `start` record.
     case progress(StreamGroup.Position?)
     /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
     case delivery(EntryID, StreamGroup.Delivery?)
-    /// The entry with this fingerprint needs no further delivery.
+    /// The entry with this ID and content fingerprint was acknowledged, or was delivered with NOACK, and needs no further delivery.
     case done(EntryID, fingerprint: UInt64?)
 
     /// Returns whether a name in a stream identifies a group record rather than an entry.
@@ -86,7 +86,7 @@ enum ConsumerGroupRecord {
         return name.remaining == 0 ? (group, record) : nil
     }
 
-    /// The record with its timestamp zeroed, so that digests are equal wherever the same commands ran.
+    /// The record with its timestamp set to zero. Digests use this form, so that they don't depend on when the commands ran.
     var withoutTime: ConsumerGroupRecord {
         switch self {
         case .consumer(let name, _?): return .consumer(name, seen: 0)

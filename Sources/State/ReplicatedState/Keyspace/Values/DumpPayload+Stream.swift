@@ -33,8 +33,8 @@ extension DumpWriter {
 
     private mutating func writeGroup(_ group: StreamGroup, of stream: StreamObject) {
         var position = group.position
-        // The format has only one last-delivered ID, so move it before any undelivered entry that arrived late, so that none is
-        // skipped.
+        // The dump format has only one last-delivered ID. If an entry with a lower ID arrived late and is still undelivered, move
+        // the ID before that entry, so that it isn't skipped.
         if let due = stream.undeliveredIndices(for: group, atMost: 1).first, stream[due].id <= position.id {
             position = StreamGroup.Position(id: stream[due].id.previous ?? .least, read: -1)
         }
