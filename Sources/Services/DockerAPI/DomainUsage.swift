@@ -1,5 +1,5 @@
-// The resource usage of programs on other hosts, as in `mesh top`. A dashboard opens one connection per container, each served by
-// its own process, so they share one cached response and the hosts are queried once for all.
+// The resource usage of programs on other hosts, as in `mesh top`. A dashboard opens one connection per container, and each is
+// served by a separate process. These processes share one cached response, so that the hosts aren't queried for each container.
 
 import HostClient
 import HostSupport

@@ -3,8 +3,8 @@
 //
 // Theory of operation
 //
-//   The sidecar has already authorized the caller. Of mesh's directories, the program sees only the one that it serves,
-//   and can't modify it.
+//   The sidecar has already authorized each client. Of mesh's directories, the program sees only the one that it serves, and
+//   can't modify it.
 
 import Glibc
 import HostClient

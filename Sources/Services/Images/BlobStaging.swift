@@ -38,7 +38,8 @@ struct BlobStaging {
             guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
                 throw WriteFailure.unwritable(shared)
             }
-            // Unlink even after a successful rename(2), which leaves both names if another pull has hard-linked this file there.
+            // Unlink even after a successful rename(2). If another pull has already hard-linked this file to the destination,
+            // rename(2) leaves both names.
             unlink(path)
         }
         guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
@@ -59,7 +60,8 @@ struct BlobStaging {
         }
     }
 
-    /// Returns the files that can't be a manifest, whether intact or damaged, judging by their first byte.
+    /// Returns the names of the blobs in `directory` that are layers. A blob is excluded if its first byte could start a
+    /// manifest, whether intact or damaged.
     private func layers(in directory: String) -> [String] {
         FileBytes.names(in: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)

@@ -24,7 +24,7 @@ package struct DomainImages {
     private let paths: MeshPaths
     private let hosts: [String]
 
-    /// Fails if this host isn't in a multi-host domain, or no other host is up.
+    /// Returns nil if `digest` is invalid, the runner can't list the domain's hosts, or no other host is up.
     package init?(_ digest: String, _ paths: MeshPaths) {
         guard ImageName.isDigest(digest),
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
@@ -165,8 +165,8 @@ package struct HostImageClient {
         }
     }
 
-    /// Sends a request, retrying for 10 s because the host's server may not be listening yet. The fallback, a registry, may not
-    /// have the image.
+    /// Sends a request, and retries for 10 s because the host's server may not be listening yet. Giving up early could be fatal,
+    /// because no registry may have the image.
     private func sendRequest(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {

@@ -21,7 +21,8 @@ extension ImageStore {
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
             do throws(CommandError) { return try fetch(ordered: ordered, as: name) } catch {
-                // Fall back to the tag only for an order of an earlier release, because the tag may point to another image by now.
+                // Fall back to the tag only if the order has no registry origin, as in earlier releases, and no local image has
+                // that name. The tag may point to another image by now.
                 guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
                 why = "; \(error.what)"
             }
@@ -55,7 +56,8 @@ extension ImageStore {
         return own
     }
 
-    /// Returns the image's registry origin from the stored orders, which have it even on hosts that got the image from another host.
+    /// Returns the image's registry origin from the stored orders. The orders are used because an image that came from another
+    /// host has no local record of its origin.
     package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
         StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.fullName]
@@ -64,7 +66,7 @@ extension ImageStore {
 }
 
 extension DomainImages {
-    /// Returns the digest with which the domain's orders use the image `name`, or nil if none uses it.
+    /// Returns the digest that a stored order uses for the image `name`, or nil if no order uses that image.
     static func deployedDigest(_ name: ImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
             .first

@@ -123,8 +123,8 @@ package struct ImageSource {
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
 
-    /// The command prefix for skopeo and buildah. It unsets `DOCKER_CONFIG` if that has no `config.json`, because these tools
-    /// would then fail, unlike docker.
+    /// The command prefix for skopeo and buildah. The prefix unsets `DOCKER_CONFIG` if that directory has no `config.json`,
+    /// because these tools would then fail, unlike docker.
     package static var toolPrefix: [String] {
         guard let directory = ProcessEnvironment.environment()["DOCKER_CONFIG"],
             FileStatus(directory + "/config.json") == nil
@@ -132,8 +132,9 @@ package struct ImageSource {
         return ["env", "--unset", "DOCKER_CONFIG"]
     }
 
-    /// Stops skopeo from looking for logins in /run/containers. Without a session it looks there, and fails if root's tools have
-    /// made that directory private. Only the logins in the user's home directory are then used.
+    /// Stops skopeo from looking for logins in /run/containers if that directory is inaccessible. skopeo looks there if
+    /// XDG_RUNTIME_DIR is unset, and fails if root's tools have made the directory private. Only the logins in the user's home
+    /// directory are then used.
     ///
     /// - Returns: whether XDG_RUNTIME_DIR was set for that purpose.
     private static func skipSystemLogins() -> Bool {

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 extension ImageStore {
-    /// Returns the path of the file that lists, one per line, the digests that the name's local image is meant to replace.
+    /// Returns the path of a file that lists, one per line, the deployed digests that the local image `name` is meant to replace.
     func replacedDigestsFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
 
     /// Records which deployed digests a newly stored image is meant to replace.
@@ -27,8 +27,8 @@ extension ImageStore {
         try KeyFiles.replace(path, Array(text.utf8))
     }
 
-    /// Returns the digest with which the domain runs a workload's image, if this host has no image of that name, or another one
-    /// that isn't meant to replace it.
+    /// Returns the digest with which the domain runs a workload's image, if this host should switch to it. Returns nil if there
+    /// is no such order, or if the local image is the same version or is meant to replace the deployed one.
     package func deployedDigest(of name: ImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
@@ -48,8 +48,8 @@ extension ImageStore {
         try noteArrival(of: name, isChosen: false)
     }
 
-    /// Returns the digest and the origin that an order should use for this host's image. Another platform's image of the
-    /// currently deployed version isn't a change.
+    /// Returns the digest and the origin that an order should use for this host's image. The deployed digest is retained if
+    /// `image` is only another platform's build of the same version.
     package func digestForOrder(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?)
         -> (
             digest: String, origin: ImageOrigin?
@@ -79,7 +79,8 @@ extension ImageStore {
             && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
 
-    /// Returns an image's health check. Only the first host reads it from the image's source; other hosts find it in the orders.
+    /// Returns an image's health check. The host that pulled or imported the image has the check in its image record; other hosts
+    /// find it in the orders.
     ///
     /// - Parameter versions: see `StoredOrders.currentAndPreviousSpecs`.
     package func healthCheck(ofImage digest: String, named name: ImageName, among versions: [WorkloadSpec])

@@ -149,7 +149,7 @@ package struct ImageStore {
         unlink(paths.imageFile(name, pinned: stored.digest))
     }
 
-    /// Runs `body` under the shared lock, so that no image is removed meanwhile.
+    /// Runs `body` under the shared lock, so that `removeUnusedData` deletes no image data meanwhile.
     package func withSharedLock(_ body: () throws -> Void) throws {
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
@@ -267,7 +267,8 @@ package struct ImageStore {
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0
     }
 
-    /// Removes image data that has no name and isn't in use. Does nothing while a pull is in progress.
+    /// Removes image data that has no name, isn't pinned and isn't in use. Does nothing while another process holds the store's
+    /// lock, for example during a pull.
     package func removeUnusedData() throws(CommandError) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         let lock = try lock(LOCK_EX | LOCK_NB)

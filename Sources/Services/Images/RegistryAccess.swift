@@ -1,5 +1,5 @@
-// Stores registry logins and proxy settings for `update:`. The runner has neither the user's session nor its environment, so mesh
-// stores both for as long as a workload follows a tag of that repository.
+// Stores registry logins and proxy settings for automatic image updates (`update:`). The runner has neither the user's session
+// nor the user's environment, so mesh stores these for as long as a workload follows a tag of the repository.
 //
 // Commands and scheduled updates run concurrently, so each change rereads the file under a lock.
 
@@ -49,7 +49,8 @@ package struct RegistryAccess {
         RegistryLogin(encoded: entries[RegistryAccess.key(name)]?["login"])
     }
 
-    /// Returns this process's variables, plus the stored ones of each group that it lacks, for example under sudo, cron or ssh.
+    /// Returns the proxy and certificate variables to use. Each group comes from `own`, or from `kept` if `own` has none of its
+    /// variables, as may happen under sudo, cron or ssh.
     static func variables(own: [String: String], kept: [String: String]) -> [String: String] {
         variableGroups.reduce(into: [:]) { variables, group in
             let source: [String: String] = group.contains { own[$0] != nil } ? own : kept
@@ -93,7 +94,7 @@ package struct RegistryAccess {
 
     /// Removes the entries of repositories that no workload follows any more.
     ///
-    /// - Parameter removed: the workloads whose repositories are swept even while sweeps are suspended.
+    /// - Parameter removed: the workloads whose repositories are checked even during `suspendSweeps`.
     package func removeUnusedEntries(after removed: [WorkloadSpec] = []) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? change { entries in

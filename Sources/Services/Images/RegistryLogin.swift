@@ -62,8 +62,8 @@ extension RegistryLogin {
                 return (login, true)
             }
             if let login = RegistryLogin(encoded: entry?.value["auth"].text) { return (login, true) }
-            // Query `credsStore` only if there is an entry, which docker leaves empty for each stored login, so that other
-            // registries don't open a keyring.
+            // Query `credsStore` only if `auths` has an entry for the registry; docker adds an empty one for each stored login.
+            // Other registries then don't cause a keyring to be opened.
             if let entry, let login = queryCredentialHelper(content["credsStore"].text, for: entry.key) {
                 return (login, false)
             }

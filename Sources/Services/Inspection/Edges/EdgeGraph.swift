@@ -81,7 +81,7 @@ package struct EdgeGraph {
             callees[from].append(to)
             isCalled[to] = true
         }
-        // Start at nodes without callers. A part that only cycles reach starts at its first name.
+        // Start at nodes without callers. Nodes that are reachable only from a cycle follow, in the order of `names`.
         let roots = names.indices.filter { !isCalled[$0] } + names.indices.filter { isCalled[$0] }
         let (order, closing) = EdgeGraph.walk(callees, from: roots)
         var column = [Int](repeating: 0, count: names.count)
@@ -304,7 +304,8 @@ private struct LabelRows {
     private static let rowHeight = 12
     private static let baseline = 9
 
-    /// Reserves the horizontal range `width` in the free row nearest to `height`, and returns that row's y coordinate.
+    /// Reserves the horizontal range `width` in the free row nearest to `height`, and returns that row's y coordinate. Returns
+    /// `height` if no row within 19 rows is free.
     mutating func place(_ width: Range<Int>, at height: Int) -> Int {
         let wanted = height / LabelRows.rowHeight
         for distance in 0..<20 {

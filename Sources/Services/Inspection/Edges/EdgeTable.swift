@@ -29,7 +29,8 @@ package struct Edge {
         fileprivate(set) var toCallee = 0
         fileprivate(set) var toCaller = 0
 
-        /// The number of flows. For some, only the close record or the live entry remains, so the larger count is used.
+        /// The number of flows. Some flows' open records may have been deleted, so the closed and live flows are counted instead
+        /// if there are more of them.
         var flows: Int { max(opened, closed &+ live) }
         var isEmpty: Bool { flows == 0 && refused == 0 && denied == 0 }
     }
@@ -60,7 +61,7 @@ package struct EdgeTable {
     private var key = Key()
     /// The number of records that were dropped because the table was full.
     package private(set) var omitted = 0
-    /// The number of lines that aren't valid records.
+    /// The number of lines that are neither valid records nor metadata.
     package private(set) var unreadable = 0
 
     package init() {}

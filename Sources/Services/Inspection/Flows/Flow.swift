@@ -33,7 +33,7 @@ package struct Flow {
     /// The name or port that was refused, if the record is about a refusal.
     var refusedTarget: String? { json["tried"].text }
 
-    /// Returns the workload at one end, omitting the namespace `default`, or the address for an end outside the mesh.
+    /// Returns the workload at one end of the flow, omitting the namespace `default`. Returns the address for an end outside the mesh.
     func endpointName(_ key: String) -> String {
         let end = json[key]
         let address = end["addr"].text ?? "?"

@@ -57,7 +57,8 @@ package struct HistoryReport {
             text: text, warning: notes.map { Table.sanitized("note: \($0)") + "\n" }.joined())
     }
 
-    /// Makes the runner save its pending history: a request wakes it, and it saves before it handles the next one.
+    /// Makes the runner save its pending history by sending it requests. The runner saves after handling one request and before
+    /// handling the next.
     ///
     /// - Returns: the domain's live hosts.
     private static func awaitRunner(_ paths: MeshPaths) -> [String] {

@@ -9,7 +9,8 @@ import Workloads
 struct HostBalance {
     /// The statuses of the live hosts; empty if this host doesn't take part in scheduling.
     private let statuses: [HostStatus]
-    /// The hosts whose heartbeats have stopped. Their nodes' sessions take far longer to time out.
+    /// The hosts whose heartbeats have stopped. The node may still list them as connected, because its sessions take far longer
+    /// to time out.
     let silent: Set<String>
 
     init(_ paths: MeshPaths) {

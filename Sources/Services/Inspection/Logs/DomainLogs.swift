@@ -25,7 +25,7 @@ final class DomainLogs {
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
-    /// The longest tail that is counted across hosts. For a longer one, each host sends the requested number of lines.
+    /// The largest `last` count that is applied across all hosts. A larger count is applied by each host separately.
     private static let tailMaximum = 100_000
 
     /// Starts the queries, and returns once each host has reported which logs it has, or has failed.

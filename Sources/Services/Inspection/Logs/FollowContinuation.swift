@@ -1,5 +1,5 @@
-// Decides whether `mesh logs -f` continues while no log is being written, because a managed workload may be restarting or moving
-// to another host.
+// Decides whether `mesh logs -f` keeps waiting while no log is being written. Waiting is useful while a managed workload is
+// restarting or moving to another host.
 
 import AgentLogic
 import HostClient

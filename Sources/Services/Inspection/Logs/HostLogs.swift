@@ -62,8 +62,8 @@ package final class HostLogs {
         return nil
     }
 
-    /// Returns when the workload's container files were created on this host, in the log's time format. The launcher records that
-    /// before its program starts.
+    /// Returns when the workload's container files were created on this host, in the log's time format, or no bytes if older
+    /// lines needn't be skipped. The launcher records that time before its program starts.
     private func containerCreationTime(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
         let changes: String = paths.managedChangesDirectory(name)
@@ -95,8 +95,8 @@ package final class HostLogs {
         let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.listInstances()) ?? []
         var found: [OutputDirectory] = []
         for directory in candidates {
-            // Match by the writing process, because log directories aren't tied to an instance. One without a writer may belong
-            // to any exited instance.
+            // Match by the writing process, because log directories aren't tied to an instance. A directory without a writer may
+            // belong to any exited instance.
             let writer = directory.writer ?? 0
             let numbers = kept.filter {
                 $0.workload.description == directory.workload && $0.process == writer
@@ -136,8 +136,8 @@ package final class HostLogs {
                 hasSent = false
             }
             guard selection.follows else { return }
-            // Poll quiet logs less often, because a host may serve hundreds. The interval stays below the time for which the
-            // reader holds a line.
+            // Poll quiet logs less often, because a host may serve hundreds of them. The interval stays below the 250 ms for
+            // which `DomainLogs` holds a line back to sort it.
             try pause(MonotonicTime.millisecondsExcludingSuspend() - sentAt > 2_000 ? 200 : 50)
             pollForUpdates()
         }

@@ -36,7 +36,8 @@ package final class LogFilter {
         }
     }
 
-    /// Returns the longest literal substring of each alternative, or none if a group or a character class makes that uncertain.
+    /// Returns the longest literal substring of each top-level alternative. Returns an empty list if an alternative has none, or
+    /// if the pattern is too complex to analyze.
     static func requiredSubstrings(of pattern: [UInt8]) -> [[UInt8]] {
         var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
         var rest = pattern[...]
@@ -62,7 +63,7 @@ package final class LogFilter {
                 rest = rest.dropFirst(inside.count + 2)
                 endRun()
             case "*", "?", "{", "+":
-                // Drop the character before a quantifier, because a match may not contain it.
+                // Drop the character before a quantifier, because that character may be optional.
                 _ = run.popLast()
                 if byte == UInt8(ascii: "{") { rest = rest.drop { $0 != UInt8(ascii: "}") }.dropFirst() }
                 endRun()

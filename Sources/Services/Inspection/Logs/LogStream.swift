@@ -11,7 +11,7 @@ final class LogStream {
     private var queue: ArraySlice<(line: OutputLine, origin: Int)> = []
     /// When the current batch of queued lines began to arrive, in monotonic milliseconds.
     private(set) var arrivedAt = 0
-    /// Whether the host is known to have more lines ready.
+    /// Whether the host may have more lines ready, because it hasn't yet reported a pause.
     var isBehind = true
     var isWritten = false
     var hasMissed = false

@@ -6,7 +6,8 @@ import Identity
 import Workloads
 
 package struct LogsReport {
-    /// Receives the programs' lines and mesh's own notices. While following, it is also called with neither, and may throw to stop.
+    /// A closure that receives the programs' lines and mesh's own notices. While logs are followed, the closure is also called
+    /// with empty arguments, so that it can throw to stop.
     package typealias Output = (_ text: [UInt8], _ remarks: String) throws -> Void
 
     private let wanted: LogSelection
@@ -15,7 +16,7 @@ package struct LogsReport {
     package var isTerminal: Bool = false
     /// Whether each line begins with its workload's name; nil to add it only if there may be several workloads.
     package var namesWorkloads: Bool?
-    /// Whether the lines have docker compose's prefixes, and a missing log is no error.
+    /// Whether docker compose's behaviour is imitated: lines get its prefixes, and a missing log isn't an error.
     package var followsCompose: Bool = false
     /// docker compose's prefixes, by the name of the workload or program. `#` stands for the replica's number.
     package var containerLabels: [String: String] = [:]

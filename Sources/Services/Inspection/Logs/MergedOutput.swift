@@ -95,7 +95,7 @@ struct TailFilter {
         guard !skipped.isEmpty, let before = skipped[workload] else { return true }
         let left = before - counts[directory, default: LineCount()].add(line)
         skipped[workload] = left > 0 ? left : nil
-        // Retain the notice of a program's exit if it completed the last skipped line.
+        // Retain mesh's notice of the program's exit if that notice is what ended the last skipped line.
         return line.stream == .mesh && left <= 0
     }
 }

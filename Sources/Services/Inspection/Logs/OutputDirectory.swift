@@ -16,7 +16,8 @@ package struct OutputDirectory {
         return name.firstIndex(of: ".").map { String(name[name.index(after: $0)...]) }
     }
 
-    /// Returns all of this user's log directories. For root, this includes those of the users for whom its launcher ran workloads.
+    /// Returns all of this user's log directories. For root, this includes the directories of workloads that root's launcher ran
+    /// as other users.
     package static func all(in paths: MeshPaths) -> [OutputDirectory] {
         var states = [paths.state]
         if geteuid() == 0 {

@@ -14,7 +14,7 @@ struct OutputReader {
     private var start = 0
     /// Whether log files were deleted before they could be read.
     private(set) var hasMissed = false
-    /// The current entry; nil before the first `advance`, and if there is none at the moment.
+    /// The current entry; nil before the first `advance`, after `take`, and if there is no entry at the moment.
     private(set) var next: OutputLine?
 
     private var filter: LogFilter?
@@ -57,7 +57,7 @@ struct OutputReader {
         return lines
     }
 
-    /// Removes and returns the next entry.
+    /// Removes and returns the current entry, without advancing.
     mutating func take() -> OutputLine? {
         defer { next = nil }
         return next
@@ -135,8 +135,8 @@ struct OutputReader {
         }
     }
 
-    /// Appends the files that follow the last one after a rotation. That file stays first, because it may have grown between the
-    /// last read and its renaming.
+    /// Appends the files that were created by a rotation, and returns whether there are any. The current file stays first,
+    /// because it may have grown between the last read and its renaming.
     private mutating func followRotation() -> Bool {
         let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }

@@ -1,5 +1,5 @@
-// The metrics of this machine and of its managed instances, and the domain's alerts. A workload in a crash loop has no running
-// instance most of the time, and so is counted here.
+// The metrics of this machine and of its managed instances, and the domain's alerts. Restarts and exits are reported here,
+// because a workload in a crash loop usually has no running sidecar to report them.
 
 import AgentLogic
 import HostClient
@@ -13,7 +13,7 @@ import Workloads
 
 package struct HostMetrics {
     private let paths: MeshPaths
-    /// The connection to the runner; nil if none is running, because none is started for this.
+    /// The connection to the runner; nil if no runner is running. Collecting metrics doesn't start one.
     private let runner: RunnerClient?
     let kept: [ManagedWorkload]
     /// The history entry of each instance's last exit.

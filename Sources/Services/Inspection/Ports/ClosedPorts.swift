@@ -27,7 +27,8 @@ package enum ClosedPorts {
 
     /// Returns a finding for each published port that appears to be closed.
     ///
-    /// - Parameter workloads: nil for all. Otherwise other hosts are queried only if there is a reason, which keeps `mesh apply` quick.
+    /// - Parameter workloads: the workloads to check; nil for all. With a selection, other hosts are queried only if local checks
+    ///   aren't conclusive, which keeps `mesh apply` quick.
     package static func findings(of workloads: Set<WorkloadName>?, _ paths: MeshPaths) -> [Finding] {
         let names: Set<String>? = workloads.map { Set($0.map(\.description)) }
         func chosen(_ ports: [Published]) -> [Published] {
@@ -155,7 +156,8 @@ package enum ClosedPorts {
             })
     }
 
-    /// Asks `hosts` to probe this host's ports and to explain their own. A host of an earlier release doesn't respond.
+    /// Asks `hosts` to probe this host's ports and to check their own firewall rules. Returns no answers if this host has no
+    /// operator key, and none from hosts of an earlier release.
     private static func queryHosts(
         _ hosts: Set<String>, about own: [Published], _ others: [String: [Published]], _ view: DomainView?,
         _ paths: MeshPaths

@@ -76,8 +76,8 @@ private struct NFTablesReader {
         return FirewallRules.Rule(applies: applies, action: action)
     }
 
-    /// Returns whether the packet has the header that `field` belongs to. A comparison applies only to such packets, whatever its
-    /// operator is.
+    /// Returns whether the packet has the header that `field` belongs to. nftables matches a comparison, even a negated one, only
+    /// against packets that have the header.
     private func packetHasHeader(_ field: JSON) -> Bool {
         guard let header = field["payload"]["protocol"].text else { return true }
         return ["ip", "th", "ether", packet.port.protocol.description].contains(header)

@@ -53,7 +53,7 @@ package struct FirewallRules {
     /// The chains that every incoming packet traverses, each with whether its default policy is to drop.
     var entries: [(chain: String, dropsByDefault: Bool)] = []
 
-    /// The maximum nesting depth of chains. The kernel rejects deeper rule sets.
+    /// The maximum nesting depth of chains that is evaluated. nftables rejects deeper rule sets.
     private static let depthMaximum: Int = 16
 
     /// The chains that drop the packet for certain.
@@ -65,7 +65,7 @@ package struct FirewallRules {
         }.map(\.chain)
     }
 
-    /// Whether all conditions hold; nil if that depends on one that isn't known.
+    /// Returns whether all conditions hold, or nil if the result depends on an unknown (nil) condition.
     static func allHold(_ conditions: [Bool?]) -> Bool? {
         conditions.contains(false) ? false : conditions.contains(nil) ? nil : true
     }

@@ -41,7 +41,8 @@ enum PortProbe {
         }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         while !waiting.isEmpty {
-            // Poll the sockets, because the reply to the SYN is dropped and so doesn't wake the process.
+            // Check the sockets periodically. `mesh_withhold_handshake` makes the kernel drop the reply to the SYN, so that reply
+            // doesn't wake the process.
             usleep(2_000)
             let isLate: Bool = MonotonicTime.millisecondsExcludingSuspend() > deadline
             for (group, socket) in waiting where mesh_handshake_was_answered(socket) != 0 {

@@ -20,7 +20,8 @@ package enum InstanceProcesses {
         return HostQuery(kind: .processes, details: details)
     }
 
-    /// Returns an object for each process: `workload`, `instance`, `user`, `pid`, `parent` and `command`.
+    /// Answers a process query with an object for each process: `workload`, `instance`, `user`, `pid`, `parent` and `command`. If
+    /// the query has a signal, sends that signal instead and returns an empty list.
     static func answer(_ query: HostQuery, _ paths: MeshPaths, covers: (String) -> Bool) throws -> JSON {
         let names = Set(query.details["workloads"].list.compactMap(\.text))
         guard names.allSatisfy(covers) else {

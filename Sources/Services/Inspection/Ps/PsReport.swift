@@ -106,7 +106,7 @@ package enum PsReport {
         waitStatus & 0x7F == 0 ? "exit code \(waitStatus >> 8 & 0xFF)" : "signal \(waitStatus & 0x7F)"
     }
 
-    /// Truncates the text; the JSON output has all of it.
+    /// Shortens an exit description to 60 characters for the table. Returns `-` for an empty one.
     private static func truncated(_ end: String) -> String {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }

@@ -12,11 +12,11 @@ import Workloads
 
 package struct PsRow {
     package var kept: ManagedWorkload
-    /// Nil for the local host.
+    /// The host that runs the instance; nil for the local host.
     package var host: String?
     /// The reason why the instance hasn't been started or updated yet.
     var waits: String?
-    /// The instance's host doesn't answer, and no other host has taken it over.
+    /// Whether the instance's host isn't responding. Such a row is listed only if no other host has taken the instance over.
     package var isLost = false
 
     static func all(_ list: WorkloadList, in view: DomainView) -> [PsRow] {

@@ -43,7 +43,7 @@ struct WorkloadList {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // `PendingWorkload` reports the domain's unassigned instances.
+            // List unassigned instances only for the local scope, because `PendingWorkload` reports those of the domain.
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }

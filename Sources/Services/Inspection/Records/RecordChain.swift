@@ -39,7 +39,7 @@ package struct RecordChain {
         package var kind: Kind
         /// The position of the line that this line is actually chained to, if known.
         package var follows: (file: Int, line: Int)?
-        /// The line's hashed bytes, used to search for its real predecessor, or nil if a search is pointless.
+        /// The hashed part of the line, used to search for the line's real predecessor; nil if no search is needed.
         fileprivate let body: [UInt8]?
         fileprivate let chain: [UInt8]
     }
@@ -119,7 +119,8 @@ package struct RecordChain {
         self.first = nil
     }
 
-    /// Reports the first line as changed if no deletion notice verified it although there was one. Call after the last line.
+    /// Reports the first line as changed if the records have deletion notices, but none of them verifies that line. Call this
+    /// after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
         recordBreak(.changed, 0, 1)
@@ -157,7 +158,7 @@ package struct RecordChain {
     private static let markerBytes = 10
     private static let suffixBytes = 10 + 64 + 2
 
-    /// Returns the line's hash if it chains correctly from `previous`, or nil. Must be fast, because nearly every line does.
+    /// Returns the line's hash if it chains correctly from `previous`, or nil. This is the fast path, which nearly every line takes.
     private static func chain(of line: UnsafeRawBufferPointer, after previous: [UInt8]) -> [UInt8]? {
         let start = line.count - suffixBytes
         guard start > 0, line.first == UInt8(ascii: "{"), isMarker(line, at: start),
@@ -180,7 +181,7 @@ package struct RecordChain {
         }
     }
 
-    /// The bytes that are hashed, and the hash that the line states.
+    /// Splits a line into the bytes that are hashed and the hash that the line states. Returns nil if the line doesn't end in a hash.
     static func split(_ line: UnsafeRawBufferPointer) -> (body: UnsafeRawBufferPointer, chain: [UInt8])? {
         guard line.count > suffixBytes, line.first == UInt8(ascii: "{") else { return nil }
         let start = line.count - suffixBytes
@@ -194,7 +195,8 @@ package struct RecordChain {
         return (UnsafeRawBufferPointer(rebasing: line[..<start]), chain)
     }
 
-    /// Returns whether the line begins like a record but has no closing brace. A sidecar terminates such a line before it continues.
+    /// Returns whether the line begins like a record but has no closing brace. A sidecar appends a newline to such a partly
+    /// written line before it writes more.
     private static func isPartialRecord(_ line: UnsafeRawBufferPointer) -> Bool {
         line.index(of: #"{"time":""#) == 0 && line.last != UInt8(ascii: "}")
     }
@@ -203,7 +205,7 @@ package struct RecordChain {
         BLAKE2b.hash(body, key: key)
     }
 
-    /// Returns the last complete record in a line that begins with a partly written record.
+    /// Returns the bytes from the start of the last record in `body`, or nil if `body` doesn't contain a second record.
     private static func lastRecord(in body: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         var last: Int?
         var position = 1

@@ -44,7 +44,7 @@ package struct RecordSignatures {
     /// Whether the last line is the signature that marks a clean exit of the sidecar.
     package private(set) var isEnded = false
 
-    /// The trust bundles that verify signers: the trust domain's, and those that the caller specifies. May be empty.
+    /// The trust bundles that verify signers: the trust domain's, and any that the user has specified. May be empty.
     private let bundles: [TrustBundle]
     private let instance: String
     private let mayLackBeginning: Bool

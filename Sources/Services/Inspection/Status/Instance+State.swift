@@ -4,7 +4,7 @@ import Primitives
 import SystemIO
 
 extension Instance {
-    /// The state to display: `ready`, `starting`, `draining`, `waits` if the state store is unavailable, or `silent` or `broken`
+    /// The state to display: `ready`, `starting` or `draining`; `waits` if the state store is unavailable; `silent` or `broken`
     /// if the sidecar gave no report.
     var state: String {
         switch status {
@@ -15,7 +15,8 @@ extension Instance {
         }
     }
 
-    /// A summary of the instance's policy: its mode, its rule count and any abnormal conditions. Nil before the first policy.
+    /// A summary of the instance's policy: its mode, its rule count and any abnormal conditions. Nil if the instance neither has
+    /// nor requires a policy.
     var policyState: String? {
         let policy = report["policy"]
         guard let mode = policy["mode"].text else {

@@ -136,7 +136,7 @@ package enum StatusReport {
         return "\n" + table.text
     }
 
-    /// The table of instances that receive the flows of the workload's calls.
+    /// Returns a table of the callee instances to which the workload's flows are balanced, or an empty string if there are none.
     private static func calleeInstancesTable(_ calls: [JSON]) -> String {
         var table = Table([
             "INSTANCE", "OF", "VERSION", "HOST", "ZONE", "NEAR", ">LATENCY", ">FLOWS", ">SHARE", "LEFT OUT",

@@ -27,7 +27,7 @@ package final class RecordFollower {
     package func readNewLines() -> [[UInt8]] {
         var lines: [[UInt8]] = []
         read(&lines)
-        // Bound the loop, because only a few rotations can have happened since the last call.
+        // Follow at most eight rotations per call, so that the loop ends even if the file keeps being rotated.
         for _ in 0..<8 where wasRotated {
             // Read lines appended between the last read and the rename.
             read(&lines)

@@ -5,7 +5,8 @@ import HostSupport
 import Workloads
 
 package enum RequestsReport {
-    /// Returns an instance's request statistics since the sample `before`, or since its sidecar started if that is nil.
+    /// Returns an instance's request statistics since the sample `before`. If `before` is nil or from another sidecar process,
+    /// they cover the sidecar's whole uptime.
     static func rows(of sample: TopSample, since before: TopSample?) -> [JSON] {
         let (old, seconds): (TopSample?, Double) = sample.interval(since: before)
         func number(_ value: Double?) -> JSON {

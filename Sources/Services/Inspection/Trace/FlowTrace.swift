@@ -80,7 +80,7 @@ package struct FlowTrace {
         }
     }
 
-    /// A side's latest entry: its closing record if the flow has ended, else its current state.
+    /// Returns a side's closing record if the flow has ended, else its live state, else its last record.
     func latestEntry(_ side: Side) -> Entry? {
         let own = entries.filter { $0.side == side }
         return own.last(where: \.isFinalRecord) ?? own.last(where: \.isLive) ?? own.last

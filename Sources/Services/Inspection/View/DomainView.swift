@@ -24,9 +24,9 @@ package struct HostSelection {
 
 package struct DomainView {
     package let paths: MeshPaths
-    /// The interface to the domain's hosts, or nil if only the local host is queried.
+    /// The interface to the domain's hosts; nil if only the local host is selected, or if this host's runner isn't running in a domain.
     package private(set) var domain: DomainHosts?
-    /// The statuses of all selected hosts, including the local host.
+    /// The statuses of the selected hosts, which may include the local host; empty if `domain` is nil.
     package private(set) var known: [DomainHosts.Host] = []
     package private(set) var own = ""
     package private(set) var includesOwn = true
@@ -38,7 +38,10 @@ package struct DomainView {
     /// The workloads deployed across the domain, and those deployed locally on other hosts.
     package private(set) var shared: Set<WorkloadName> = []
 
-    /// - Parameter isHere: returns whether the named workload is on this host. Called only if no other host is known to have it.
+    /// Loads the domain's hosts and workloads, and chooses which hosts to query.
+    ///
+    /// - Parameter isHere: returns whether the named workload is on this host. Called only if the name matches none of the
+    ///   `shared` workloads.
     package init(
         _ options: HostSelection, _ paths: MeshPaths, about name: String? = nil,
         isHere: () -> Bool = { false }
@@ -51,7 +54,7 @@ package struct DomainView {
 
     /// Loads the domain's hosts and workloads, without choosing which hosts to query.
     ///
-    /// - Parameter hosts: the caller's existing connection to the runner, if any.
+    /// - Parameter hosts: an existing connection to the runner that should be reused, if any.
     package init(knowing options: HostSelection, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
         self.paths = paths
         guard !options.local else { return }
@@ -155,7 +158,8 @@ package struct DomainView {
 
     /// Starts `query` on the selected remote hosts. Returns nil if there are none.
     ///
-    /// - Parameter lasts: whether the query is long-running, so that unreachable hosts are also called once they return.
+    /// - Parameter lasts: whether the query is long-running. If so, unreachable hosts are included, so that they can be queried
+    ///   once they return.
     package func startRemoteQuery(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
         if lasts { domain?.runner.disconnect() }
         let silent = known.filter {

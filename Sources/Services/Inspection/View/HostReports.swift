@@ -1,4 +1,4 @@
-// Produces this host's response to an inspection query, in the same format for local and remote callers.
+// Produces this host's response to an inspection query, in the same format for local commands and for other hosts.
 
 import HostClient
 import HostSupport
@@ -8,7 +8,7 @@ import Workloads
 
 package struct HostReports {
     package let paths: MeshPaths
-    /// Returns whether the caller is authorized to see a workload, given as `NAMESPACE/NAME`.
+    /// Returns whether the requester is authorized to see a workload, given as `NAMESPACE/NAME`.
     package var covers: (String) -> Bool
 
     package init(paths: MeshPaths, covers: @escaping (String) -> Bool = { _ in true }) {
@@ -79,7 +79,7 @@ package struct HostReports {
         ])
     }
 
-    /// Returns the final records of the newest `last` flows that were closed or refused.
+    /// Returns the final records of the newest `last` flows that were closed, denied or refused. Only the end of each file is searched.
     private func endedFlows(in files: [StoredRecords], last: Int) -> JSON {
         var found: [JSON] = []
         for file in files where found.count < last {
