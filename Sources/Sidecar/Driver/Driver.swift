@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//       launcher ─▶┐                         ┌▶ name service, listeners, deliveries
-//        issuer ──▶│ feed ─▶ SidecarCore ─▶  │▶ links to peers
-//          node ──▶│        (the core)       │▶ node, issuer
-//      workload ──▶│                         │▶ records, addresses, log
-//         peers ──▶┘                         └▶ exit
+//       launcher ─▶┐                          ┌▶ name service, listeners, deliveries
+//        issuer ──▶│ submit ─▶ SidecarCore ─▶ │▶ links to peers
+//          node ──▶│          (the core)      │▶ node, issuer
+//      workload ──▶│                          │▶ records, addresses, log
+//         peers ──▶┘                          └▶ exit
 //
 //   Everything runs on one event loop, on the main thread. An effect may produce an input while other effects are still being
 //   performed. Such inputs are queued until those effects are done, so the core sees one input at a time and effects stay in
@@ -156,7 +156,7 @@ final class Driver {
         case .frame(_, .reset): isReset = true
         default: break
         }
-        // Cut latency is measured from when a deadline was due, or else from now.
+        // The latency of closing revoked flows is measured from when the deadline was due, or from now for other inputs.
         var since = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
         cuts.startInput(at: since, isReset: isReset)
@@ -184,8 +184,8 @@ final class Driver {
         }
     }
 
-    /// Schedules the core's next deadline. An earlier timer is left running, because it re-arms when it
-    /// fires.
+    /// Schedules a timer for the core's next deadline. If a timer is already set to fire earlier, it is kept, and calls this
+    /// method again when it fires.
     private func armTimer() {
         guard let deadline = core.nextDeadline else { return }
         if let timerDeadline, timerDeadline <= deadline { return }
@@ -292,8 +292,8 @@ final class Driver {
         identity.adoptPendingCredential()
     }
 
-    /// Reports readiness to the launcher once names resolve, the configured listeners are open, sessions with
-    /// peers are possible, and the state, if any, has loaded.
+    /// Reports readiness to the launcher once the network and certificate are in place, the state store has loaded, the HTTP
+    /// process is running if needed, and any wait for callees is over.
     func becomeReadyIfPossible() {
         guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
             !replica.isLoading, http?.ports == nil || http?.processID != nil,

@@ -16,7 +16,7 @@ private struct Delivery {
     var link: LinkID
     var stream: StreamID
     var permit: FlowPermit
-    /// Whether the caller's sidecar passes its socket to this one (lends it) instead of forwarding the bytes.
+    /// Whether the calling workload's sidecar passes the connection's socket to this sidecar instead of forwarding the bytes.
     var lendsSocket: Bool
 }
 
@@ -33,13 +33,13 @@ final class FlowRouter: FlowOwner {
     /// The flows that are connected to the user-space network stack.
     private var stackFlows: [StackConnectionID: FlowSocket] = [:]
     private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
-    /// The number of inbound flows that use a socket passed by the caller's sidecar.
+    /// The number of inbound flows that use a socket passed by the calling workload's sidecar.
     private var borrowedCount = 0
-    /// The upstream flows of load-balanced HTTP connections, which use no descriptor.
+    /// The flows that the HTTP process has opened to callee instances for load-balanced connections. They use no descriptor.
     private var upstreams: Set<FlowHandle> = []
     /// The number of sockets that are still delivering the remaining data of a closed flow.
     private(set) var closingCount = 0
-    /// Whether this sidecar has told peers that it accepts their connections' sockets.
+    /// Whether this sidecar currently lets peers on the same host pass it their connections' sockets.
     private(set) var isBorrowing = true
     private var deliveries: [FlowHandle: Delivery] = [:]
     /// The flows that were offered to an instance of their callee and haven't been accepted yet.
@@ -59,8 +59,8 @@ final class FlowRouter: FlowOwner {
     /// The number of flows that count towards `flowsMaximum`.
     var socketCount: Int { flows.count - upstreams.count }
 
-    /// Whether another socket can be accepted from a caller's sidecar. Such a flow needs two descriptors, and running out would
-    /// close the whole session.
+    /// Whether there is room for another socket passed by a peer's sidecar. Such a flow needs two descriptors, and running out of
+    /// descriptors would close the whole session.
     private var canAcceptPassedSocket: Bool {
         socketCount + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
@@ -181,8 +181,8 @@ final class FlowRouter: FlowOwner {
         connector.start()
     }
 
-    /// Notifies peers when this sidecar stops or resumes accepting their sockets. The last quarter of the descriptors is reserved
-    /// for flows that need only one.
+    /// Tells peers when this sidecar stops or resumes accepting passed sockets. It stops at three quarters of the descriptor
+    /// budget, to leave room for flows that need only one descriptor, and resumes below half.
     private func updateBorrowing() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
@@ -201,7 +201,8 @@ final class FlowRouter: FlowOwner {
         ) { [unowned self] in driver.core.ipv6Equivalent(of: $0) }
     }
 
-    /// Returns the routes for delivering a gateway's client, so that the program sees it like a client of its own published ports.
+    /// Returns the ways to connect a gateway's client to the program. The program sees that client as it would see a client of
+    /// its own published ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside {
@@ -254,7 +255,7 @@ final class FlowRouter: FlowOwner {
         driver.submit(.deliveryFailed(id, .limit))
     }
 
-    /// Attaches an accepted connection to its stream, for a flow whose socket the caller's sidecar has passed or is about to pass.
+    /// Attaches an accepted connection to its stream, for a flow whose socket the peer's sidecar has passed or is about to pass.
     private func splice(_ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink) {
         let flow = SplicedFlow(
             socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
@@ -291,7 +292,7 @@ final class FlowRouter: FlowOwner {
     }
 
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
-        // A load-balanced connection has no permit to check, because its data has already passed the permits of its upstream flows.
+        // A load-balanced connection needs no permit check, because the flows to the callee's instances have already checked its data.
         if driver.http?.balanced.contains(flow) == true { return socket.start() }
         guard let subject = driver.core.authorizationContext(of: flow) else { return socket.abort() }
         closingCount += 1
@@ -353,7 +354,8 @@ final class FlowRouter: FlowOwner {
     }
 }
 
-/// The placeholder end of an offered stream. The link reports the offer's outcome to the core.
+/// A stream handler that ignores all events, used while a flow is offered to a callee instance. The link reports the offer's
+/// outcome to the core.
 private final class PlaceholderStreamEnd: LocalStreamHandler {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}

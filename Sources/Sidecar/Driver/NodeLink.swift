@@ -30,8 +30,8 @@ final class NodeLink {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether this guest is connected to a host. A loss is tolerated for five seconds, because calls still work while it
-    /// switches hosts.
+    /// Whether this guest is connected to a host, or was within the last five seconds. The grace period covers a switch to
+    /// another host, during which calls still work.
     var hasGuestHost: Bool {
         guestHost != nil && hostLostAt.map { MonotonicTime.current() - $0 < .seconds(5) } != false
     }
@@ -75,7 +75,8 @@ final class NodeLink {
         retry = NodeRetry()
     }
 
-    /// Schedules a request for the launcher to start a node. Called when the connection fails, and repeatedly until it succeeds.
+    /// Marks the node as disconnected, and schedules a request for the launcher to start one. The request repeats with backoff
+    /// until the node is reachable.
     private func handleDisconnect() {
         isConnected = false
         guard retry.request == nil, driver.stage != .stopping else { return }

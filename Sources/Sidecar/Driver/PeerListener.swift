@@ -35,7 +35,8 @@ final class PeerListener {
     /// A reference to this listener through which the acceptor thread delivers connections. Cleared on close.
     private let owner: NIOLoopBoundBox<PeerListener?>
 
-    /// Opens the configured listening sockets, or one on all addresses with a free port. Connections wait until `use` is called.
+    /// Opens the configured listening sockets, or one on all addresses with a free port. Connections wait until `acceptPeers` is
+    /// called.
     ///
     /// - Parameters:
     ///   - local: the Unix socket path for the same user's sidecars on this host. Unused if the config sets the endpoints.
@@ -84,10 +85,10 @@ final class PeerListener {
     /// Starts accepting connections from peers that know one of `keys`.
     func acceptPeers(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
 
-    /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes their connections over the
-    /// Unix socket at `path`.
+    /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes those peers' connections over
+    /// the Unix socket at `path`.
     ///
-    /// - Returns: whether the endpoints or relays have changed.
+    /// - Returns: whether the announced endpoints or relays have changed.
     func updateNodeEndpoints(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
@@ -143,8 +144,8 @@ final class PeerListener {
 
     // MARK: Announced endpoints
 
-    /// Expands each wildcard endpoint into loopback, which comes first because most peers are local, and the host's interface
-    /// addresses.
+    /// Expands each wildcard endpoint into the loopback address and the host's interface addresses. Loopback comes first, because
+    /// most peers are local.
     private static func advertised(_ endpoints: [Endpoint]) -> [Endpoint] {
         endpoints.flatMap { endpoint -> [Endpoint] in
             guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }

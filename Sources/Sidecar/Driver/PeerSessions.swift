@@ -97,8 +97,8 @@ final class PeerSessions: PeerLinkDelegate {
 
     func linkBeganHandshake(_ link: PeerLink) { prepareCipher() }
 
-    /// Loads libcrypto in the background, which would otherwise delay the first large record by milliseconds.
-    /// A sidecar without sessions never loads it, to save memory.
+    /// Loads libcrypto in the background, because loading it on demand would delay the first large encrypted record by
+    /// milliseconds. A sidecar without sessions never loads it, to save memory.
     private func prepareCipher() {
         guard !isCipherPrepared else { return }
         isCipherPrepared = true
@@ -133,8 +133,8 @@ final class PeerSessions: PeerLinkDelegate {
         driver.drainer.recordLoss(of: link.id, reason)
     }
 
-    /// Counts a failed handshake from a caller that knew this sidecar's key but disconnected, or sent an invalid version, payload
-    /// or certificate. Logs at most once a second, because an unauthenticated peer may have recorded the key.
+    /// Counts a failed handshake from a peer that knew this sidecar's key but disconnected, or sent an invalid version, payload
+    /// or certificate. Logging is rate-limited, because an unauthenticated peer may have recorded the key.
     private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()
@@ -176,7 +176,8 @@ final class PeerSessions: PeerLinkDelegate {
 
     // MARK: Reverse connections, as the callee
 
-    /// Opens a reverse connection to a caller, directly or through its relay. The caller then starts the handshake.
+    /// Opens a reverse connection to the sidecar that requested it, directly or through its relay. That sidecar then starts the
+    /// handshake.
     func connect(to endpoints: [Endpoint], _ number: CallbackID, _ path: LinkPath) {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
@@ -226,8 +227,8 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    /// Waits for recently opened flows, because many programs exit immediately on their stop signal and drop
-    /// new requests.
+    /// Waits until no flow was opened recently, or until `deadline`. Many programs exit immediately on their stop signal, and
+    /// would drop requests that have just arrived.
     private func awaitRecentFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
         let now = MonotonicTime.current()
         guard now < deadline, driver.core.hasRecentConnection(at: now) else { return done() }

@@ -25,8 +25,9 @@ final class RecoveryFiles {
         driver.submit(.policy(bytes))
     }
 
-    /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. A replacement
-    /// sidecar that finds no file asks the node, and blocks all traffic until it has the policy that its certificate names.
+    /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. If the file
+    /// is missing, a replacement sidecar asks the node for the policy, and blocks all traffic until it has the version named in
+    /// its certificate.
     func save(policy bytes: [UInt8]) {
         guard bytes == driver.core.signedPolicy?.encoded else { return }
         let bound = NIOLoopBound(self, eventLoop: driver.loop)

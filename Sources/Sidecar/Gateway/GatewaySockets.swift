@@ -35,7 +35,7 @@ final class GatewaySockets {
 
     /// Requests the missing sockets for the `publish` entries in `lines`.
     ///
-    /// - Returns: the sockets that are no longer needed, which the caller must close.
+    /// - Returns: the sockets that are no longer needed. This method doesn't close them.
     func reconcile(with lines: [Publication]) -> [Int32] {
         guard lines != self.lines else { return [] }
         func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.sharesSocket) }

@@ -25,7 +25,7 @@ final class PortPublisher {
     private let driver: Driver
     private(set) var portProxy: PortProxy?
     private var publishedSockets: [Int32] = []
-    /// The TCP listeners that were shut down when the program exited. The port proxy uses them to match open
+    /// The TCP listeners that were shut down when the program exited. The port proxy still needs their descriptors to match open
     /// connections to rules.
     private var closedPorts: [(line: Publication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
@@ -37,8 +37,8 @@ final class PortPublisher {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether the launcher opens and closes host ports on request, so that privileged ports need no restart. A 0.2.0 launcher
-    /// passes the HTTPS site server's ports at startup instead.
+    /// Whether this sidecar asks the launcher to open and close host ports, so that changing a privileged port needs no restart.
+    /// A 0.2.0 launcher instead passes the HTTPS site server's ports at startup.
     private var requestsPorts: Bool {
         driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
     }

@@ -6,7 +6,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Attaches outbound connections to the HTTP process, and opens the upstream flows that the process requests.
+/// Attaches the program's outbound HTTP connections to the HTTP process for load balancing, and opens the flows to callee
+/// instances that the process requests.
 final class BalancedConnections {
     private let driver: Driver
     private unowned let service: HTTPService
@@ -58,8 +59,8 @@ final class BalancedConnections {
 
     func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
 
-    /// Tells the core that a connection has ended, once the HTTP process releases it. The core retains it until then, because its
-    /// last request may need an upstream after its socket has closed.
+    /// Tells the core that a connection has ended, once the HTTP process releases it. The core keeps the connection until then,
+    /// because its last request may still need a flow to the callee after the socket has closed.
     func release(_ stream: StreamID) {
         if let id = handles.removeValue(forKey: stream) { driver.submit(.flowEnded(id, .finished)) }
     }
@@ -75,8 +76,8 @@ final class BalancedConnections {
 }
 
 extension Driver {
-    /// Reports the HTTP load balancer's state to the core, if balancing is possible. Earlier launchers can't start the HTTP
-    /// process, and `--beside` and `mesh forward` may lack the namespaces that sandbox it.
+    /// Reports the HTTP load balancer's state to the core, if balancing is possible. Launchers of earlier releases can't start
+    /// the HTTP process. With `--beside` or `mesh forward`, the namespaces that sandbox it may be unavailable.
     func setBalancer(_ state: SidecarCore.BalancerState) {
         guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
         else { return }

@@ -102,7 +102,7 @@ final class BridgedFlow: ConnectionFlow {
     private func resetWhenDelivered() {
         guard !isOver else { return }
         let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
-        // Without a link, keep waiting regardless of the deadline, because the core limits the wait for a callee.
+        // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
         if left > 0, link == nil || resetDeadline?.check(left, at: now) == nil,
             let pause = resetDeadline?.nextCheckDelay(at: now)
         {

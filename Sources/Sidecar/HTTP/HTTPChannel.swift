@@ -13,7 +13,7 @@ protocol HTTPChannelDelegate: AnyObject {
 
 /// Either end of the socket between the sidecar and its HTTP process.
 ///
-/// The frames of one event loop iteration are sent in one write, so under load a request needs no system call of its own here.
+/// The frames of one event loop iteration are sent in one write, so under load many requests share one system call.
 final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
     private let events: SocketEvents
     private unowned let delegate: any HTTPChannelDelegate

@@ -2,9 +2,10 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// A frame between the sidecar and its HTTP process. It consists of a kind, a stream ID, a number and, for some kinds, that many bytes.
+/// A frame between the sidecar and its HTTP process. A frame consists of a kind, a stream ID and a number. For `message` and
+/// `data`, the number is the length of the payload that follows.
 ///
-/// Each stream represents one connection. It closes after a reset, or after an end frame in both directions. Streams opened by
+/// Each stream represents one connection, and closes after a reset or after an end frame in both directions. Streams opened by
 /// the sidecar have odd IDs.
 enum HTTPFrame {
     /// An encoded `HTTPCommand` or `HTTPReport`.
@@ -89,6 +90,6 @@ extension ByteBuffer {
 extension Limits {
     /// The flow-control window of a stream between the sidecar and its HTTP process.
     static let httpWindowBytes: Int = 256 << 10
-    /// The maximum size of an `HTTPFrame`. The largest frames carry a caller's request rules from several policies.
+    /// The maximum size of an `HTTPFrame`. The largest frames carry the request rules that several policies set for one client.
     static let httpFrameBytesMaximum: Int = 64 << 20
 }

@@ -4,7 +4,7 @@ import Primitives
 import SidecarProtocol
 import Transport
 
-/// The sidecar's end of the streams to its HTTP process. A flow uses it like a session with a peer.
+/// The sidecar's end of the streams to its HTTP process. A flow uses this link in the same way as a session with a peer.
 final class HTTPLink: StreamLink {
     private final class Stream {
         let end: any LocalStreamHandler
@@ -19,7 +19,8 @@ final class HTTPLink: StreamLink {
 
     private let channel: any HTTPFrameSink
     private var streams: [HTTPStreamKey: Stream] = [:]
-    /// The stream of the most recent data frames. Its frames are flushed together, before another stream's frame needs a buffer.
+    /// The stream that received the most recent data frames. Its handler is flushed when data for another stream arrives, so that
+    /// consecutive frames are written together.
     private var receiver: (id: UInt32, end: any LocalStreamHandler)?
     private var lastStream: UInt32 = .max
 

@@ -13,16 +13,16 @@ enum HTTPConnectionID: Hashable, Sendable {
 
 struct HTTPOrigin: Equatable {
     let id: HTTPConnectionID
-    /// The number of the `RequestGrant` that holds the caller's request rules.
+    /// The index of the `RequestGrant` that holds the request rules for this client.
     let grant: Int
     let source: Endpoint
 }
 
 /// A command from the sidecar to its HTTP process.
 enum HTTPCommand: Equatable {
-    /// Sets or replaces the grant (a caller's request rules) with this number.
+    /// Sets or replaces the request rules for one client and port, under the given index.
     case grant(Int, RequestGrant)
-    /// Starts inspecting a connection to the program's HTTP port, given the streams to the caller and the program.
+    /// Starts inspecting a connection to the program's HTTP port, given the streams to the client and the program.
     case inspect(HTTPOrigin, caller: UInt32, program: UInt32)
     /// Sets, replaces or removes the load-balancing route with this number.
     case route(Int, RequestRoute?)
@@ -50,7 +50,7 @@ enum HTTPReport: Equatable {
     case summary(RequestSummary, route: Int)
     /// The number of retries since the previous `retried` report.
     case retried(UInt64)
-    /// A request has timed out while queued in the HTTP process. `connection` is set on the caller's side.
+    /// A request has timed out while queued in the HTTP process. `connection` is nil unless this is the client's sidecar.
     case expired(connection: UInt32?, request: String, reason: String)
 
     /// The protocol version, which must be incremented whenever these messages change. After an upgrade, a restarted HTTP process

@@ -143,8 +143,9 @@ final class HTTPService: HTTPChannelDelegate {
 
     // MARK: Synchronizing with the HTTP process
 
-    /// Calls `completion` once the process has handled all earlier frames and reported its counts. The argument is the number of
-    /// the program's bytes that the process still holds, if measured; nil if the process doesn't respond in time.
+    /// Calls `completion` once the HTTP process has handled all earlier frames and reported its counters. The argument is the
+    /// number of the program's bytes that the process still holds. It is 0 unless `measuresBacklog` is set, and nil if the
+    /// process doesn't respond in time.
     func sync(measuresBacklog: Bool = false, _ completion: @escaping (Int?) -> Void) {
         guard processID != nil else { return completion(0) }
         let position: Int = syncsSent

@@ -6,8 +6,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's grants (per-caller
-/// request rules) up to date.
+/// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's request rules for each
+/// client (`RequestGrant`) up to date.
 final class InspectedPorts {
     /// The source of loopback socket pairs, or nil until the workload's network exists.
     private(set) var pairs: LoopbackPairs?
@@ -16,7 +16,7 @@ final class InspectedPorts {
 
     private let driver: Driver
     private unowned let service: HTTPService
-    /// The grants that have been sent to the current HTTP process, indexed by grant number.
+    /// The request rules that have been sent to the current HTTP process. Messages refer to them by their index.
     private var grants: [(subject: RequestConnectionInfo, grant: RequestGrant)] = []
     private var numbers: [RequestConnectionInfo: Int] = [:]
     private var grantsEpoch: DecisionEpoch?
@@ -38,8 +38,8 @@ final class InspectedPorts {
 
     // MARK: Connections
 
-    /// Routes a flow's socket to the program through the HTTP process. Returns the flow's local end, or nil if the flow must be
-    /// refused.
+    /// Routes a flow through the HTTP process on its way to the socket `program`. Returns the flow's local end, or nil if the
+    /// flow must be refused.
     func bridge(_ program: Int32, of flow: FlowHandle) -> BridgedFlow? {
         inspect(program, of: flow).map {
             BridgedFlow(
@@ -47,7 +47,8 @@ final class InspectedPorts {
         }
     }
 
-    /// Like `bridge`, but returns a socket, for a connection passed by the caller's sidecar, which can be spliced only to a socket.
+    /// Routes a flow through the HTTP process like `bridge`, but returns a socket. A socket that a peer's sidecar has passed can
+    /// be spliced only to another socket.
     func socket(inPlaceOf program: Int32, of flow: FlowHandle) -> Int32? {
         guard let pair = pairs?.make() else { return abortSockets([program]) }
         guard let (link, caller) = inspect(program, of: flow) else {
@@ -79,7 +80,7 @@ final class InspectedPorts {
             program, .flow(flow.number), origin.subject, from: origin.source)
     }
 
-    /// Registers a connection with the HTTP process, and returns the stream for the caller's data. Resets the socket and returns
+    /// Registers a connection with the HTTP process, and returns the stream for the client's data. Resets the socket and returns
     /// nil if the process is down.
     private func inspect(
         _ program: Int32, _ id: HTTPConnectionID, _ subject: RequestConnectionInfo, from source: Endpoint
@@ -116,8 +117,8 @@ final class InspectedPorts {
         driver.core.grant(for: subject, at: .current())
     }
 
-    /// Sends the HTTP process any grants that have changed since the last decision epoch. The channel is ordered, so they apply
-    /// to all later data.
+    /// Sends the HTTP process any request rules that have changed, once per decision epoch. The channel is ordered, so the new
+    /// rules apply to all later data.
     func updateGrants() {
         guard grantsEpoch != driver.core.decisionEpoch else { return }
         grantsEpoch = driver.core.decisionEpoch

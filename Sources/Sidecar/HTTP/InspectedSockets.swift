@@ -2,7 +2,7 @@ import Identity
 import SidecarProtocol
 import Transport
 
-/// Owns the sockets of HTTP connections under inspection: the socket to the program and, if the caller's side is a socket, one
+/// Owns the sockets of HTTP connections under inspection: the socket to the program and, if the client's side is a socket, one
 /// end of a loopback pair.
 final class InspectedSockets: FlowOwner {
     private struct Entry {

@@ -17,7 +17,7 @@ final class LoopbackPairs: @unchecked Sendable {
     private let listener: Int32
     private let lock = ThreadLock()
 
-    /// The socket buffer size. It is small to limit how much buffered response data a rule change can no longer stop.
+    /// The socket buffer size. The buffers are small, because response data in them can't be recalled if the rules change.
     private static let bufferBytes: Int32 = 128 << 10
 
     init(sockets: NamespaceThread, kind: SocketKind) throws(SystemError) {

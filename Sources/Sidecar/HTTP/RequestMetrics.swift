@@ -1,4 +1,4 @@
-// Request counts and latencies. Their labels come from the configuration, never from a request.
+// Request counts and latencies. Their metric labels never contain text from a request.
 
 import Primitives
 import Transport

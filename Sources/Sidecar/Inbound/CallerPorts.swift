@@ -1,9 +1,9 @@
-// Tracks the inbound UDP associations by the caller's source address and port.
+// Tracks the inbound UDP associations by the peer's source address and port.
 //
-// A caller may send from a port on which it also listens, or from one port to several of the workload's, and the workload must
-// see that same source port each time. So the delivery sockets in the mesh-side namespace share the port, and all but one are
-// connected to a workload port: the kernel gives each its own replies, and the unconnected one everything else. With `slirp`,
-// this table does the same for frames.
+// A peer may send from a port on which it also listens, or from one port to several of the workload's ports. The workload must
+// see the same source port each time. So the sockets that deliver the datagrams, in the mesh-side namespace, share that port. All
+// but one of them are connected to a workload port. The kernel gives each connected socket its own replies, and the unconnected
+// one everything else. With `slirp`, this table routes replies from the TAP device in the same way.
 
 import Identity
 import Primitives
@@ -18,8 +18,8 @@ final class CallerPorts {
 
     func associations(from source: Endpoint) -> [InboundAssociation] { bySource[source] ?? [] }
 
-    /// Returns whether an association with the same endpoints exists, from another instance of the caller. Their replies would be
-    /// indistinguishable.
+    /// Returns whether an association with the same endpoints exists, from another instance of the peer. Replies to two such
+    /// associations would be indistinguishable.
     func isTaken(from source: Endpoint, to destination: Endpoint) -> Bool {
         associations(from: source).contains { $0.destination == destination }
     }

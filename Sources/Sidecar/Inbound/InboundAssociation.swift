@@ -104,8 +104,8 @@ final class InboundAssociation: SocketHandler, UDPAssociation {
         callerPorts.add(self, from: source)
     }
 
-    /// Connects the socket to its destination, so that another socket on the same source port receives everything except that
-    /// destination's replies.
+    /// Connects the socket to its destination, so that it receives only that destination's replies. Another socket on the same
+    /// source port then receives the rest.
     func connectToDestination() {
         if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
     }

@@ -20,7 +20,8 @@ final class ProgramSockets {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Reports the program's listening ports to the core. Does nothing before the program has started.
+    /// Reports the program's listening ports to the core, if the config enables port detection. Does nothing before the program
+    /// has started or after it has exited.
     func reportListeningPorts() {
         guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesDetectedPorts
         else {
@@ -33,7 +34,7 @@ final class ProgramSockets {
                 .compactMap {
                     (listener: mesh_listener) -> ProgramListener? in
                     let isLocal = listener.is_loopback != 0
-                    // Skip UDP sockets bound to other addresses, which are this sidecar's own delivery sockets.
+                    // Skip UDP sockets that peers can't reach, such as the sockets with which this sidecar delivers datagrams.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
                         kind == .tcp || isLocal || listener.listeningScope.isReachable(own: own, twin: twin),
                         !isLocal || listener.is_connected == 0
@@ -69,7 +70,7 @@ final class ProgramSockets {
         return socket
     }
 
-    /// Returns the workload's TCP connections.
+    /// Returns up to 4,096 of the workload's TCP connections, or none if the kernel can't be queried.
     func connections() -> [mesh_connection] {
         guard let socket = try? diagSocket() else { return [] }
         var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
@@ -77,8 +78,8 @@ final class ProgramSockets {
         return Array(found.prefix(max(0, count)))
     }
 
-    /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's
-    /// table, because a test connection would be the program's first, or displace a real one.
+    /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's socket table, because
+    /// the program can't tell a test connection from a real one, and may accept only one.
     func probe(_ port: ServicePort) {
         driver.submit(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
@@ -129,8 +130,8 @@ final class ProgramSockets {
         return mesh_takes_datagram(socket, &datagram) != 0
     }
 
-    /// Lets the program reach its own served port as peers do, even if it listens on 127.0.0.1 or `servedPorts`
-    /// maps the port.
+    /// Handles the program's connection to its own address. The program reaches its served port as peers do, even if it listens
+    /// only on 127.0.0.1 or `serves` maps the port to another.
     func handleSelfDial(_ dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
         reportListeningPorts()

@@ -1,8 +1,8 @@
 // Relays the program's connections to its own address, if it listens only on 127.0.0.1 or on a different port than it serves.
 //
-// The kernel queues the SYN of such a connection. A temporary listener is opened for it, and closed once it has accepted all
-// released connections, because the program can't bind the port while it is open. The data never leaves the workload's network
-// namespace.
+// The kernel queues the SYN of such a connection, and the sidecar opens a temporary listener for it. That listener is closed once
+// it has accepted all expected connections, because the program can't bind the port while the listener is open. The data never
+// leaves the workload's network namespace.
 
 import Glibc
 import Identity
@@ -90,8 +90,8 @@ final class SelfConnectionRelay {
         close(listener.socket)
     }
 
-    /// Relays an accepted connection to the program's `port`. It may also be a peer's delivery. As for any delivery to 127.0.0.1,
-    /// the source is mapped into the local half of the virtual IP range.
+    /// Relays an accepted connection to the program's `port`. The connection may also come from a peer. As for any connection to
+    /// 127.0.0.1, a virtual IP source is mapped into the local half of the range.
     private func relayToProgram(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,

@@ -80,7 +80,7 @@ final class WorkloadConnector {
     }
 
     /// Returns the next route to try. While the program is starting, fallback routes are tried only every eighth round, to leave
-    /// it more CPU time.
+    /// more CPU time for the program.
     private func nextRoute() -> WorkloadRoute? {
         if let route = routes.popFirst() { return route }
         guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }
@@ -111,7 +111,7 @@ final class WorkloadConnector {
         case unreachable
     }
 
-    /// Connects over `route`, from the caller's own source port if it is free, or else from any port.
+    /// Connects over `route`, from the peer's original source port if it is free, or else from any port.
     private func open(_ route: WorkloadRoute) throws(SystemError) -> Attempt {
         if route.source.port != 0 {
             let attempt = try open(route, from: route.source)

@@ -13,20 +13,20 @@ struct WorkloadRoute {
     /// Whether the workload's network may not support this route, in which case the next route is tried.
     var isOptional = false
 
-    /// The source endpoint for datagrams. In the workload's own namespace it avoids the destination's port, which the program
-    /// couldn't bind otherwise.
+    /// The source endpoint for datagrams. In the workload's own namespace, the source port must differ from the destination port,
+    /// or the program couldn't bind that port.
     var datagramSource: Endpoint {
         kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
     }
 
-    /// Returns a route from the caller's virtual IP, in the mesh-side namespace, to the workload's own address.
+    /// Returns a route from the peer's virtual IP, in the mesh-side namespace, to the workload's own address.
     static func viaMeshNamespace(_ address: IPAddress, from source: Endpoint, to port: UInt16)
         -> WorkloadRoute
     {
         route(.mesh, from: source, to: address, port)
     }
 
-    /// Returns a route within the workload's namespace, from a local address that represents the caller.
+    /// Returns a route within the workload's namespace, from a local address that represents the peer.
     static func viaWorkloadNamespace(_ address: IPAddress, from source: Endpoint, to port: UInt16)
         -> WorkloadRoute
     {
@@ -49,7 +49,8 @@ struct WorkloadRoutes {
     /// accepts one of `first`.
     var rest: () -> [WorkloadRoute] = { [] }
 
-    /// The virtual IP at which the workload reaches the caller, with the caller's source port. Nil for an outside client.
+    /// The virtual IP at which the workload reaches the calling peer, with that peer's source port. Nil for an outside client,
+    /// and if the workload has no address of its own.
     var caller: Endpoint?
 
     init(_ first: [WorkloadRoute]) { self.first = first }

@@ -86,7 +86,7 @@ final class HostResolver {
         }
         onRefusal()
         timer.cancel()
-        // Defer the completion, because the caller may still be performing the core's effects.
+        // Defer the completion, because the driver may be in the middle of performing the core's effects.
         loop.execute { finish(failure) }
     }
 
@@ -104,8 +104,8 @@ final class HostResolver {
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
         pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-        // Use a large stack: glibc caches 40 MiB of exited threads' stacks, each with some resident pages, so fewer, larger
-        // stacks retain less memory.
+        // Use a large stack. glibc caches up to 40 MiB of exited threads' stacks, and each keeps some pages resident. With larger
+        // stacks, fewer are cached.
         pthread_attr_setstacksize(&attributes, 1 << 20)
         var thread = pthread_t()
         let code = pthread_create(
@@ -123,7 +123,8 @@ final class HostResolver {
     }
 
     private static func addresses(of host: String, _ usesSearchList: Bool) -> NameLookup {
-        // A trailing dot disables the search list, but also stops libc from finding the name in /etc/hosts, so omit it for such names.
+        // A trailing dot disables the search list, but also stops libc from finding the name in /etc/hosts. So add no dot to a
+        // name that is listed there.
         NameLookup(resolving: usesSearchList || hostsFile.contains(host) ? host : host + ".")
     }
 

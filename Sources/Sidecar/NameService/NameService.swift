@@ -1,5 +1,6 @@
-// The workload's DNS server, on UDP and TCP port 53 of the 53rd address in its virtual IP range. It also listens on 127.0.0.11,
-// which images written for Docker use, or on the host's own resolver address, such as 127.0.0.53.
+// The workload's DNS server, on UDP and TCP port 53 of the 53rd address in its virtual IP range. For an image, it also listens on
+// 127.0.0.11, which images written for Docker use. For a host program, it also listens on the host's loopback resolver addresses,
+// such as 127.0.0.53.
 
 import Glibc
 import Identity
@@ -67,7 +68,7 @@ final class NameService {
     /// Also serves DNS on the workload's loopback interface, unless the program needs port 53 itself.
     func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
-        // Treat `any` as using port 53 too, because a name server's config may not list its port.
+        // For a host program, treat serving the port `any` as using port 53, because a name server's config may not list its port.
         let isTaken =
             configuration.serves.contains {
                 configuration.programPort(of: $0).port == WorkloadResolver.port || $0 == .any && !isImage

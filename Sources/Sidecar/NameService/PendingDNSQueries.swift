@@ -18,7 +18,7 @@ struct PendingDNSQueries<Reply> {
     }
 
     enum Admission: Equatable {
-        /// No identical query is pending, so the caller must resolve this one.
+        /// No identical query is pending, so this one must be resolved.
         case new(QueryID)
         case merged
         /// The limit on pending queries has been reached.
@@ -63,8 +63,8 @@ struct PendingDNSQueries<Reply> {
         return askers
     }
 
-    /// Removes the waiting clients of a closed connection. Their queries stay pending until answered, so that others can still
-    /// join them.
+    /// Removes the waiting clients of a closed connection. Their queries stay pending until answered, so that identical queries
+    /// can still be merged with them.
     mutating func removeClients(from origin: Origin) {
         for (id, entry) in entries where entry.askers.contains(where: { $0.origin == origin }) {
             let rest: [WaitingClient] = entry.askers.filter { $0.origin != origin }
@@ -80,8 +80,8 @@ struct PendingDNSQueries<Reply> {
         return askers.suffix(64).contains { $0.origin == asker.origin && $0.message.id == asker.message.id }
     }
 
-    /// Evicts the older half of the clients of the most popular query. UDP clients give up silently, and these are the likeliest
-    /// to have done so.
+    /// Evicts the older half of the clients of the query that has the most. UDP clients give up without notice, and the oldest
+    /// are the likeliest to have done so.
     private mutating func evictOldestClients() {
         guard let id = entries.max(by: { $0.value.askers.count < $1.value.askers.count })?.key else { return }
         let count: Int = (entries[id]?.askers.count ?? 0) / 2

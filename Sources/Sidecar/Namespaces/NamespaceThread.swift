@@ -40,8 +40,8 @@ struct SocketKind: Hashable, Sendable {
 
 /// An event that the namespace thread reports to the event loop.
 enum NamespaceEvent: Sendable {
-    /// A message from the launcher. Sockets in the namespaces are available once `network` has arrived. The thread keeps the
-    /// namespace descriptors; `tap` carries the TAP device, or a published or retained socket.
+    /// A message from the launcher. The associated `tap` is the descriptor that came with the message: the TAP device, or a
+    /// published or retained socket. Sockets in the namespaces are available once the `network` message has arrived.
     case message(LauncherMessage, tap: Int32?)
     /// The launcher has exited.
     case launcherEnded
@@ -49,7 +49,8 @@ enum NamespaceEvent: Sendable {
     /// From now on, the kernel's refusals of the workload's connections are reported with `dialsRefused`.
     case seesRefusedDials
     case dialsRefused([RefusedDial])
-    /// The workload's connection attempts and datagrams that found no listener. The kernel queues them until `SidecarMessage.goOn`.
+    /// The workload's connection attempts and datagrams that found no listener. The kernel holds each until the sidecar sends
+    /// `SidecarMessage.goOn`.
     case dialsHeld([HeldPacket])
     /// Packets that the kernel has queued in the workload's namespace until `SidecarMessage.verdict`.
     case packetsHeld([HeldPacket])
@@ -86,7 +87,7 @@ final class NamespaceThread: Sendable {
         }
     }
 
-    /// Returns an unbound, non-blocking socket from the pool. The caller takes ownership.
+    /// Returns an unbound, non-blocking socket from the pool, and transfers ownership of it.
     func takeSocket(_ kind: SocketKind) throws(SystemError) -> Int32 { try stock.take(kind) }
 
     // MARK: Running on the namespace threads
@@ -235,8 +236,8 @@ private enum SocketMaker {
         return descriptor
     }
 
-    /// Sets the options that every socket of this kind needs, in advance, to keep them out of the connection path. Accepted
-    /// sockets inherit them.
+    /// Sets the options that every socket of this kind needs. Doing so in advance saves system calls when a connection is made.
+    /// Accepted sockets inherit the options.
     private static func prepare(_ descriptor: Int32, _ kind: SocketKind) {
         switch kind.use {
         case .streams, .marked:
@@ -246,7 +247,8 @@ private enum SocketMaker {
             Socket.set(.noDelay, on: descriptor)
             // Allow address reuse, because a delivery may use a source port whose previous connection is in TIME_WAIT.
             Socket.set(.reuseAddress, on: descriptor)
-            // Allow port reuse, because a delivery's source port may also have a listener here, if the caller serves that port.
+            // Allow port reuse, because an inbound connection's source port may also have a listener here, if the peer serves
+            // that port.
             if kind.use == .streams { Socket.set(.general(SO_REUSEPORT), on: descriptor) }
             Socket.set(.bindAddressNoPort, on: descriptor)
             Socket.set(.urgentInline, on: descriptor)
@@ -272,8 +274,8 @@ private final class SocketPool: @unchecked Sendable {
     private let workload = WakeupPipe()
     private let lock = ThreadLock()
     private var sockets: [SocketKind: [Int32]] = [:]
-    /// The target pool size for each kind. A kind is added on first use, and its target doubles whenever half of its sockets have
-    /// been taken.
+    /// The target pool size for each kind. A kind is added on first use. For TCP and UDP, the target doubles, up to a limit,
+    /// whenever half of the sockets have been taken.
     private var levels: [SocketKind: Int] = [:]
     private var failures: [SocketKind: SystemError] = [:]
     private var opened = false

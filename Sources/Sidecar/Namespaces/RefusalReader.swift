@@ -7,8 +7,8 @@ import Workloads
 
 enum RefusalReader {
     private static let batch: Int = 64
-    /// The maximum number of reads per call, so that a flood of refusals can't block the thread. It exceeds the capacity of the
-    /// socket's buffer.
+    /// The maximum number of reads per call, so that a flood of refusals can't block the thread. The limit is more than the
+    /// socket's buffer can hold.
     private static let readsMaximum: Int = 1_024
 
     /// Returns a packet socket that receives the refusals in the calling thread's network namespace, or -1 if that isn't supported.

@@ -12,9 +12,8 @@ final class CalleeWait {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Returns whether the program must keep waiting, and arms the timeout if so. A program may connect
-    /// immediately, to an address saved by an earlier run, and a running callee needs a few milliseconds to
-    /// report its ports.
+    /// Returns whether the program's start must still be delayed, and arms the timeout if so. A program may connect immediately
+    /// to an address saved by an earlier run, but a running callee needs a few milliseconds to report its ports.
     func waitIfNeeded() -> Bool {
         guard driver.launch.incarnation == 1 else { return false }
         let since = waitingSince ?? .now()

@@ -72,7 +72,7 @@ struct ForwardedRequest {
         output.writeStaticString(" ")
         output.writeBytes(reader.target)
         output.writeStaticString(reader.isHTTP11 ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n")
-        // Write the Host, framing and caller headers first, so that a server that limits the number of headers still sees them.
+        // Write the Host, framing and Mesh-Caller headers first, so that a server that limits the number of headers still sees them.
         for (field, role) in zip(reader.fields, roles) {
             switch role {
             case .host: reader.write(field, to: &output)
@@ -95,8 +95,8 @@ struct ForwardedRequest {
         output.writeStaticString("\r\n")
     }
 
-    /// Writes the `Connection` header. The caller's options carry over, because each caller connection maps to exactly one
-    /// connection to the program.
+    /// Writes the `Connection` header. The client's keep-alive and upgrade options carry over, because each client connection
+    /// maps to exactly one connection to the program.
     private func writeConnection(to output: inout ByteBuffer) {
         if isWebSocket {
             output.writeStaticString("Connection: Upgrade\r\nUpgrade: websocket\r\n")

@@ -1,4 +1,4 @@
-// Load-balances the HTTP/1 requests of one connection across callee instances, on the caller's side.
+// Load-balances the HTTP/1 requests of one connection across callee instances, in the client's sidecar.
 //
 // Theory of operation
 //
@@ -35,7 +35,7 @@ final class HTTP1Balancer: HTTPRelay {
         caller = pool.caller
     }
 
-    // Grants are ignored here, because the callee enforces rules and timeouts. All buffered data is in the pipes.
+    // Authorization rules are ignored here, because the callee's sidecar enforces them.
     func adopt(_ grant: RequestGrant) {}
     var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
@@ -101,7 +101,8 @@ final class HTTP1Balancer: HTTPRelay {
             let method: String = requests.method
             let hasBody: Bool = requests.isChunked || requests.contentLength > 0
             (request, isHeadRequest) = (.body, method == "HEAD")
-            // The callee closes the connection after a request whose body a server might ignore.
+            // Expect the connection to close after a request whose body a server might ignore, because the callee's sidecar
+            // closes it then.
             keepsAlive =
                 requests.keepsAlive && !(hasBody && RequestMethod.mayIgnoreBody(method))
             isRepeatable =

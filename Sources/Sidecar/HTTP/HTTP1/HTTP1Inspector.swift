@@ -2,7 +2,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// Relays HTTP/1 on the callee's side, moving bytes between an `HTTPExchange` and the pipes to the caller and the program.
+/// Relays HTTP/1 in the server's sidecar, moving bytes between an `HTTPExchange` and the pipes to the client and the program.
 final class HTTP1Inspector: HTTPRelay {
     private let caller: HTTPPipe
     private let program: HTTPPipe
@@ -17,8 +17,8 @@ final class HTTP1Inspector: HTTPRelay {
         exchange = HTTPExchange(inspection.grant)
     }
 
-    /// The deadline for an incomplete request head. The program's own timeout can't protect it from a slow client, because it
-    /// receives only complete heads.
+    /// The deadline for an incomplete request head. The program receives only complete heads, so its own timeout can't detect a
+    /// slow client.
     var deadline: MonotonicTime? { exchange.headStartedAt.map { $0 + Limits.requestHeadTimeout } }
 
     var heldByteCount: Int { exchange.toCaller.readableBytes }
@@ -49,8 +49,8 @@ final class HTTP1Inspector: HTTPRelay {
         return !isOver
     }
 
-    /// Passes available input to the exchange, and returns false if there is none. A reset pipe is drained regardless of
-    /// backpressure, so that its data precedes the reset.
+    /// Passes available input to the exchange, and returns false if none can be read now. A pipe that was reset is drained
+    /// regardless of backpressure, so that its data is delivered before the reset.
     private func read(at now: MonotonicTime) -> Bool {
         if program.hasInput, exchange.wantsProgramInput || program.isReset {
             program.consumeInput { exchange.receiveFromProgram($0, at: now) }

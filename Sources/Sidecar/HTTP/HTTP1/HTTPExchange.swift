@@ -21,7 +21,7 @@ final class HTTPExchange {
     private enum RequestState { case head, body, discardedBody, complete, tunnel, closed }
     private enum ResponseState { case idle, head, body, tunnel }
 
-    // The pending output and events. The owner removes them once it has sent or handled them.
+    // The pending output and events. `HTTP1Inspector` removes them once it has sent or handled them.
     var toProgram = ByteBuffer()
     var toCaller = ByteBuffer()
     var events: [RequestEvent] = []
@@ -53,7 +53,7 @@ final class HTTPExchange {
     var isClosed: Bool { requestState == .closed }
 
     var wantsCallerInput: Bool {
-        // Stop reading while mesh's own responses are unsent, so that they can't pile up if the caller doesn't read.
+        // Stop reading while mesh's own responses are unsent, so that they can't pile up if the client doesn't read.
         let mayRespond: Bool = requestState == .head || requestState == .discardedBody
         return toProgram.readableBytes == 0 && backlog.readableBytes < Limits.httpReadBytes
             && !(mayRespond && toCaller.readableBytes > 0)
@@ -124,7 +124,8 @@ final class HTTPExchange {
             (requestState, responseState) = (.body, .head)
         case .refused(let refusal):
             record(refusal, of: request)
-            // Close the connection in these cases. A client that waits for 100 Continue may or may not send its body after a refusal.
+            // Close the connection if the path is ambiguous or the client awaits 100 Continue. After a refusal, such a client may
+            // or may not send its body.
             guard refusal != .ambiguousPath, !isAwaitingContinue else {
                 return fail(.refused(refusal, caller: grant.caller))
             }
@@ -162,8 +163,8 @@ final class HTTPExchange {
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
-            // Close the connection, because the program has responded to something that mesh didn't see as a request, so no rule
-            // covers it.
+            // The program has sent data that answers no request known to mesh. Close the connection, because no rule has
+            // authorized that exchange.
             close()
             programEnding = programEnding ?? .finish
         }
@@ -231,8 +232,8 @@ final class HTTPExchange {
         forwardCallerEOF()
     }
 
-    /// Forwards the program's FIN to the caller. No 502 is generated, because clients retry a request whose idle connection was
-    /// just closed.
+    /// Forwards the program's FIN to the client. No 502 is generated, because clients retry a request if their idle connection
+    /// was just closed.
     func handleProgramEOF() {
         abandonResponse()
         keepsAlive = false
@@ -274,8 +275,8 @@ final class HTTPExchange {
         events.append(.counted(rule: rule, response.outcome, latency: nil))
     }
 
-    /// Closes the connection after an error. A side that has received a partial message is reset, so that it can't mistake it for
-    /// a complete one.
+    /// Closes the connection after an error. A side that has received part of a message gets a reset, so that the part isn't
+    /// mistaken for a complete message.
     private func fail(_ response: LocalResponse) {
         if let failure = response.failure {
             events.append(

@@ -31,7 +31,7 @@ final class HTTPReader {
         let value: Range<Int>
     }
 
-    // The request target. It and the following fields are collected only for requests, because responses are forwarded unchanged.
+    // The request target. The properties below are filled only for requests, because responses are forwarded unchanged.
     private(set) var target: [UInt8] = []
     /// The headers after `.head`, and the trailers after `.end`.
     private(set) var fields: [Field] = []
@@ -86,8 +86,8 @@ final class HTTPReader {
         event = .needsInput
         if !body.isEmpty { body.removeAll(keepingCapacity: body.capacity <= 16) }
         if kind != .chunkedBodies, method.isEmpty, !readMethod(&input) { return event }
-        // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. So pass it a letter in place
-        // of each.
+        // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. So give llhttp a letter in
+        // place of each such byte.
         while !isTargetComplete, let index = Self.firstHighByte(inLineOf: input) {
             parse(&input, atMost: index)
             guard event == .needsInput else { return event }
@@ -96,7 +96,8 @@ final class HTTPReader {
                 var letter: UnsafeRawBufferPointer = $0
                 parse(&letter)
             }
-            // The parser may report the end of the target only at the following byte, which then wasn't part of it.
+            // llhttp may report the end of the target only at the following byte. In that case the replaced byte wasn't part of
+            // the target.
             if isTargetComplete { fail("the request line has a byte above 127 after its target") }
             guard event == .needsInput else { return event }
             target[target.count - 1] = input[0]
@@ -171,7 +172,8 @@ final class HTTPReader {
         input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
     }
 
-    /// Resets the parser for the next message, so that `HTTPExchange` alone decides about upgrades and closing the connection.
+    /// Resets the parser for the next message. A fresh parser keeps no upgrade or keep-alive state, so that `HTTPExchange` alone
+    /// makes those decisions.
     private func restart() {
         switch kind {
         case .requests, .requestBoundaries:

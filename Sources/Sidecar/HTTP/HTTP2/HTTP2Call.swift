@@ -15,7 +15,7 @@ final class HTTP2Call {
         var ending: HTTP2Stream.Ending?
     }
 
-    /// The stream from the caller. Its counterpart is on `upstream`.
+    /// The stream from the client. The matching stream to the server is on `upstream`.
     let stream: HTTP2Stream
     let startedAt: MonotonicTime
     private(set) var method: String = ""
@@ -40,7 +40,8 @@ final class HTTP2Call {
             case ":method": method = value
             // SwiftNIO replaces bytes that aren't UTF-8, so such a path can't be forwarded unchanged.
             case ":path" where !value.unicodeScalars.contains("\u{FFFD}"): target = Array(value.utf8)
-            // Reject these characters, because a server that joins these fields with the path into a URL would get a different path.
+            // Reject these characters. A server may join the scheme, authority and path into a URL, and they would then change
+            // the path.
             case ":scheme", ":authority", "host":
                 isOriginValid = isOriginValid && !value.utf8.contains(where: "/\\?#".utf8.contains)
             case "content-type":

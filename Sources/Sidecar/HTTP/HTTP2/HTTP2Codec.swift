@@ -15,7 +15,7 @@ final class HTTP2Codec {
         case unsendable(HTTP2StreamID)
     }
 
-    // The pending output and events. The owner removes them once it has sent or handled them.
+    // The pending output and events. `HTTP2Endpoint` removes them once it has sent or handled them.
     var output = ByteBuffer()
     var events: [Event] = []
     /// The error code once the peer has violated the protocol; otherwise nil.
@@ -45,7 +45,8 @@ final class HTTP2Codec {
                 .init(parameter: .maxHeaderListSize, value: Limits.responseHeadBytesMaximum),
             ]
         connection.maximumSequentialContinuationFrames = 64
-        // The defaults end ordinary gRPC connections: each missed deadline is a reset, and bandwidth estimation sends pings.
+        // Raise SwiftNIO's flood limits, because the defaults would end ordinary gRPC connections: gRPC resets a stream for each
+        // missed deadline, and sends pings to estimate bandwidth.
         connection.maximumSequentialEmptyDataFrames = .max
         connection.maximumRecentlyResetStreams = 4 * Limits.http2StreamsMaximum
         connection.controlFrameRateLimit.maximumCount = Limits.http2StreamsMaximum
@@ -78,8 +79,8 @@ final class HTTP2Codec {
         return HTTP2StreamID(lastStream)
     }
 
-    /// Opens and resets a stream in SwiftNIO without sending anything to the peer. Its headers are all in HPACK's static table,
-    /// so the compression state stays in sync.
+    /// Opens and resets a stream in SwiftNIO without sending anything to the peer, and returns its ID. SwiftNIO discards headers
+    /// received on that stream. The request's headers are all in HPACK's static table, so the compression state stays in sync.
     private func makeIgnoredStream() -> UInt32? {
         guard lastStream < 1 << 30 else { return nil }
         let (stream, outputEnd, eventCount): (HTTP2StreamID, Int, Int) = (
@@ -119,8 +120,8 @@ final class HTTP2Codec {
 
     func flush() { channel.pipeline.syncOperations.flush() }
 
-    /// Writes a GOAWAY frame directly. After sending one itself, SwiftNIO would treat data on a stream that crossed it as a
-    /// connection error.
+    /// Writes a GOAWAY frame directly, bypassing SwiftNIO. If SwiftNIO sent the frame, it would treat data on a stream that the
+    /// peer opened concurrently as a connection error.
     func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode, reason: ByteBuffer = ByteBuffer()) {
         HTTP2FrameAdapter.writeHeader(.goAway, length: 8 + reason.readableBytes, to: &output)
         output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
@@ -191,14 +192,16 @@ final class HTTP2Codec {
             }
         }
 
-        /// Reports stream errors. The peer's errors are detected from the GOAWAY or RST_STREAM that SwiftNIO sends for them.
+        /// Reports a stream on which SwiftNIO refused to send. Errors by the peer aren't handled here: they are detected from the
+        /// GOAWAY or RST_STREAM that SwiftNIO sends in response.
         func errorCaught(context: ChannelHandlerContext, error: any Error) {
             if let error = error as? NIOHTTP2Errors.StreamError {
                 codec.events.append(.unsendable(error.streamID))
             }
         }
 
-        /// SwiftNIO's own GOAWAY is dropped, because it may claim that no stream was processed, and so cause unsafe retries.
+        /// Records a frame that SwiftNIO has written. A GOAWAY is dropped and recorded as a failure, because it may claim that no
+        /// stream was processed, and so cause unsafe retries.
         func wroteFrame(_ frame: HTTP2Frame) {
             if case .goAway(_, let code, _) = frame.payload {
                 codec.failure = code

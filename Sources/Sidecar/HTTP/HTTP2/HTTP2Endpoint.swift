@@ -1,6 +1,7 @@
 // An HTTP/2 connection of the HTTP process, with the buffers and flow control of its streams.
 //
-// A stream's window grows only as its counterpart forwards the data, so a stalled reader blocks only its own stream.
+// Each stream is paired with one on the other connection. A stream's window grows only as the paired stream forwards the data, so
+// a stalled reader blocks only its own stream.
 
 import NIOCore
 import NIOHPACK
@@ -13,7 +14,8 @@ final class HTTP2Stream {
         case trailers(HPACKHeaders)
     }
 
-    // The relay sets `call` and `counterpart`, and clears them when the stream closes.
+    // The HTTP/2 relay sets `call` and `counterpart` (the paired stream on the other connection), and clears them when the stream
+    // closes.
     var call: HTTP2Call?
     var counterpart: HTTP2Stream?
 
@@ -64,7 +66,7 @@ final class HTTP2Endpoint {
     private(set) var streams: [HTTP2StreamID: HTTP2Stream] = [:]
     /// Whether this client is waiting for a PING acknowledgement.
     private(set) var isProbing: Bool = false
-    /// The stream limit that this server has announced. Until it is set the server sends nothing, like a program that isn't running.
+    /// The stream limit that this server has announced, or nil if none yet. While it is nil, the server sends nothing to the client.
     private(set) var announcedMaximum: Int?
     private var isLost: Bool = false
 
@@ -77,8 +79,8 @@ final class HTTP2Endpoint {
     private var sending: [HTTP2Stream] = []
     private var receiving: [HTTP2Stream] = []
     private var hasReceivedBytes: Bool = false
-    /// The peer's stream limit, or nil until its settings arrive. No request is sent before then, because an HTTP/1 server might
-    /// parse a different request out of it.
+    /// The peer's stream limit, or nil until its settings arrive. No request is sent before then, because the peer might be an
+    /// HTTP/1 server that would find a different request in the bytes.
     private(set) var streamsMaximum: Int?
     private var lastStream: HTTP2StreamID = .rootStream
     /// The last stream ID and error code of the GOAWAY that this server has sent, or this client has received.
@@ -87,8 +89,8 @@ final class HTTP2Endpoint {
     /// The amount of unsent output at which a server stops reading, so that responses can't pile up. Clients never pause, to
     /// avoid deadlock.
     private static let pausingOutputBytes: Int = 1 << 20
-    /// The amount of unsent output at which the connection is aborted. Flow control keeps data below it, so only a flood of other
-    /// frames reaches it.
+    /// The amount of unsent output at which the connection is aborted. Flow control keeps DATA frames below this limit, so only a
+    /// flood of other frames reaches it.
     private static let outputBytesMaximum: Int = 128 << 20
 
     init(_ mode: NIOHTTP2Handler.ParserMode, pipe: HTTPPipe) {
@@ -196,8 +198,8 @@ final class HTTP2Endpoint {
         }
     }
 
-    /// Classifies a stream's closure. A GOAWAY with an error doesn't prove that a request was unprocessed, because some servers
-    /// then report stream 0.
+    /// Classifies a stream's closure. A GOAWAY with an error code doesn't prove that a request was unprocessed, because some
+    /// servers always report 0 as the last stream in such a frame.
     private func closeCause(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> CloseCause {
         if let goAway, id > goAway.lastStream {
             return goAway.code == .noError ? .unprocessed : .connectionLost
@@ -299,7 +301,7 @@ final class HTTP2Endpoint {
         }
     }
 
-    /// Widens the windows of the streams whose counterparts have room, and writes all output to the pipe.
+    /// Widens the receive windows of streams whose paired streams have room, and writes all output to the pipe.
     func flush() {
         // Divide 4 MiB among the streams: a few streams get large windows, and many get the initial size.
         let target: Int = min(max((4 << 20) / max(1, streams.count), Limits.http2StreamWindowBytes), 1 << 20)
@@ -346,8 +348,8 @@ final class HTTP2Endpoint {
 
     /// Sends GOAWAY, so that the client sends further requests on a new connection.
     ///
-    /// - Parameter declined: unprocessed streams. The GOAWAY marks the most recent of them as unprocessed, because some clients
-    ///   retry only those.
+    /// - Parameter declined: streams that weren't processed. The GOAWAY's last stream ID excludes the newest of them, because some
+    ///   clients retry only requests above that ID.
     func refuseNewStreams(including declined: [HTTP2Stream]) {
         guard !isClosing else { return }
         let ids: Set<HTTP2StreamID> = Set(declined.map(\.id))

@@ -39,7 +39,7 @@ struct HTTP2FrameAdapter {
     private var lastStream: UInt32 = 0
     /// The streams that the server has recently ended, in two generations so that old entries expire.
     private var ended: (new: Set<UInt32>, old: Set<UInt32>) = ([], [])
-    /// The ignored stream to which the current header block is redirected. The block can't be dropped, because it may update
+    /// The dummy stream to which the current header block is redirected. The block can't be dropped, because it may update
     /// HPACK's table.
     private var substitute: UInt32?
 
@@ -123,8 +123,8 @@ struct HTTP2FrameAdapter {
         if !isDropping { output.writeMultipleIntegers(word, flags, stream) }
     }
 
-    /// Writes a buffer from SwiftNIO, splitting it into CONTINUATION frames if it is oversized. Only HEADERS can be, because data
-    /// is sent in small frames.
+    /// Writes a frame from SwiftNIO, splitting it into CONTINUATION frames if it is oversized. Only a HEADERS frame can be
+    /// oversized, because data is sent in small frames.
     static func write(_ buffer: ByteBuffer, to output: inout ByteBuffer) {
         var rest: ByteBuffer = buffer
         guard rest.readableBytes > headerBytes + payloadBytesMaximum,

@@ -1,4 +1,5 @@
-// Defers the acknowledgement of a client's HTTP/2 pings, so that it proves that the program is alive and not just its sidecar.
+// Defers the acknowledgement of a client's HTTP/2 pings until the server has answered a ping too. The acknowledgement then shows
+// that the program is alive, and not just its sidecar.
 
 import NIOHTTP2
 import Primitives
@@ -8,8 +9,8 @@ struct HTTP2Pings {
     var heardAt: MonotonicTime?
     private var waiting: [HTTP2PingData] = []
 
-    /// How long after the program's last data a ping is acknowledged without probing. gRPC clients also ping after each burst of
-    /// data to estimate bandwidth, and an instance that has sent nothing would close the connection over such pings.
+    /// How long after the program's last data a ping is acknowledged without pinging the servers. gRPC clients ping after each
+    /// burst of data to estimate bandwidth. A server that has sent nothing would close the connection if it got all those pings.
     private static let freshness: MonotonicTime.Duration = .milliseconds(500)
     private static let waitingMaximum: Int = 64
 

@@ -1,7 +1,7 @@
-// Relays HTTP/2 one stream at a time. On the callee's side it authorizes each request, and on the caller's side it chooses an
+// Relays HTTP/2 stream by stream. In the server's sidecar it authorizes each request, and in the client's sidecar it chooses an
 // instance for each.
 //
-// The caller receives SETTINGS only after the program has sent its own, and gets the program's stream limit. So a client sees a
+// The client receives SETTINGS only after the program has sent its own, and gets the program's stream limit. So a client sees a
 // missing or full server as it would without mesh, and waits or opens another connection.
 
 import NIOCore
@@ -13,7 +13,7 @@ import SidecarProtocol
 final class HTTP2Relay: HTTPRelay {
     private let pool: UpstreamPool
     private let caller: HTTP2Endpoint
-    /// The request rules to enforce on the callee's side, or nil on the caller's side.
+    /// The request rules to enforce in the server's sidecar, or nil in the client's sidecar.
     private var inspection: InspectionContext?
     /// The streams to reset with REFUSED_STREAM at the end of the current `run`.
     private var declined: [HTTP2Stream] = []
@@ -23,8 +23,8 @@ final class HTTP2Relay: HTTPRelay {
     private var wrongVersionUntil: MonotonicTime?
     private var pings = HTTP2Pings()
     private var restartCount: Int = 0
-    /// The deadline for the first instance's SETTINGS, after which the caller's connection moves to another instance. Nil if
-    /// there is no alternative.
+    /// The deadline for the current instance's first SETTINGS frame. If it passes, the client's connection moves to another
+    /// instance. Nil if there is no alternative.
     private var settingsDueAt: MonotonicTime?
 
     var deadline: MonotonicTime? {
@@ -100,9 +100,8 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    /// Switches to another instance if the current one hasn't sent its settings in time. A client sends no request before the
-    /// settings, so the balancer wouldn't otherwise detect the hang. The last attempt has no timeout, because all instances may
-    /// just be slow.
+    /// Switches to another instance if the current one hasn't sent its settings in time. The balancer can't detect such a hang,
+    /// because no request is sent before the settings. The last attempt has no timeout, because all instances may just be slow.
     private func failOverFromSilentInstance() {
         guard caller.announcedMaximum == nil, restartCount < Self.movesMaximum - 1, let silent = pool.current,
             silent.endpoint?.streamsMaximum == nil, pool.hasAlternative(to: silent)
@@ -119,7 +118,8 @@ final class HTTP2Relay: HTTPRelay {
         settingsDueAt = settingsDueAt ?? now + Self.settingsWait
     }
 
-    /// Returns whether an upstream remains, connecting to another instance if the previous one closed before sending its settings.
+    /// Returns whether an upstream is available. If the previous instance closed before sending its settings, connects to
+    /// another, a limited number of times.
     private func ensureUpstream() -> Bool {
         guard declined.isEmpty else { return false }
         guard pool.upstreams.isEmpty else { return true }
@@ -129,7 +129,7 @@ final class HTTP2Relay: HTTPRelay {
         return true
     }
 
-    /// Resets a connection whose program never responded, as a direct connection to the program's port would be.
+    /// Resets the client's connection because the program never responded, as would happen on a direct connection. Returns false.
     private func abortUnanswered() -> Bool {
         for stream in caller.streams.values { if let call = stream.call.take() { detach(call) } }
         caller.abort()
@@ -275,8 +275,8 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    /// Records progress of a response. For load balancing, a gRPC call is answered by its first message or its status; metrics
-    /// count it by its status.
+    /// Records progress of a response. For load balancing, a gRPC call counts as answered at its first message or its status. For
+    /// metrics, only its status counts.
     private func recordResponseProgress(to call: HTTP2Call, isEnd: Bool) {
         guard let outcome = call.response?.outcome else { return }
         call.isResponseComplete = isEnd
@@ -364,7 +364,8 @@ final class HTTP2Relay: HTTPRelay {
         recordOutcome(call, response.outcome)
         defer { call.isResponseComplete = true }
         if call.response != nil || call.isResponseComplete {
-            // Reset the stream unless gRPC trailers can end it, so that buffered data that is no longer authorized isn't delivered.
+            // Reset the stream unless gRPC trailers can end it immediately. The reset drops buffered data, which may no longer be
+            // authorized.
             guard call.isGRPC, !call.isResponseComplete,
                 stream.unsentByteCount == 0 || response.outcome == .aborted
             else {

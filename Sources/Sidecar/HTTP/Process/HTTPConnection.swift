@@ -2,7 +2,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// Moves the messages of one HTTP version between a caller's pipe and its upstreams.
+/// Moves the messages of one HTTP version between a client's pipe and its upstreams.
 protocol HTTPRelay: AnyObject {
     /// Does all work that is currently possible. Returns false once the connection is finished, after which the remaining pipes
     /// are closed.
@@ -14,7 +14,7 @@ protocol HTTPRelay: AnyObject {
     var heldByteCount: Int { get }
 }
 
-/// A caller's connection in the HTTP process. Its first bytes select the HTTP/1 or HTTP/2 relay, since the client speaks first in both.
+/// A client's connection in the HTTP process. The first bytes select the HTTP/1 or HTTP/2 relay, since the client speaks first in both.
 final class HTTPConnection {
     let pool: UpstreamPool
     /// The request rules to enforce, or nil for a load-balanced outbound connection.
@@ -22,7 +22,7 @@ final class HTTPConnection {
     private(set) var isOver: Bool = false
     var isScheduled: Bool = false
     private var relay: (any HTTPRelay)?
-    /// The time at which still-ambiguous input is treated as HTTP/1, whose own timeout then applies.
+    /// The time after which input that could still be either HTTP version is treated as HTTP/1.
     private var selectionDeadline: MonotonicTime?
 
     private static let http2Prefix: [UInt8] = Array("PRI ".utf8)

@@ -74,7 +74,7 @@ final class HTTPPipe {
 
     // MARK: Writing
 
-    /// Sends or buffers all of `bytes`. The caller should stop writing while `isCongested` is true.
+    /// Sends or buffers all of `bytes`. To bound the buffer, stop writing while `isCongested` is true.
     func write(_ bytes: UnsafeRawBufferPointer) {
         guard !bytes.isEmpty, !isFinished else { return }
         guard !isGone else {
@@ -169,8 +169,8 @@ final class HTTPPipe {
             if hasSentEnd { remove() }
         case .reset(_, let reason):
             if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
-            // A reset after the end of the stream isn't a failure, unless the workload caused it, because the peer may simply
-            // have exited.
+            // A reset after the end of the stream isn't a failure, because the peer's sidecar may simply have exited. A reset by
+            // the workload itself always is.
             isReset = !hasReceivedEnd || reason == .workloadReset
             remove()
         }

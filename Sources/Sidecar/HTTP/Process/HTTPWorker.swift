@@ -121,7 +121,7 @@ final class HTTPWorker {
         }
     }
 
-    /// Handles expired deadlines and reports counters. Returns whether it must be called again even if no frame arrives.
+    /// Handles expired deadlines and reports counters. Returns whether another tick is needed even if no frame arrives.
     func tick(at now: MonotonicTime) -> Bool {
         for connection in timed.values where connection.deadline.map({ $0 <= now }) == true {
             schedule(connection)
@@ -184,7 +184,7 @@ final class HTTPWorker {
 }
 
 extension Limits {
-    /// The maximum number of refusals recorded per caller and port in each period, so that a scanner can't displace all other records.
+    /// The maximum number of refusals recorded per client and port in each period, so that a scanner can't displace all other records.
     static let requestRecordsMaximum: Int = 100
     static let requestRecordsPeriod: MonotonicTime.Duration = .seconds(10)
 }

@@ -18,7 +18,7 @@ enum RequestEvent: Equatable {
     }
 }
 
-/// The caller's identity and request rules for an inbound HTTP connection to the program.
+/// The client's identity and request rules for an inbound HTTP connection to the program.
 struct InspectionContext {
     let origin: HTTPOrigin
     var grant: RequestGrant

@@ -1,9 +1,9 @@
-// The upstream connections that carry one caller's requests: the connection to the program on the callee's side, or one per
-// instance in use on the caller's side. They are never shared between callers, so they keep the caller's address and close with
-// its connection.
+// The upstream connections that carry the requests of one client connection. In the server's sidecar this is the connection to
+// the program. In the client's sidecar there is one per instance in use. Upstreams are never shared between client connections,
+// so they keep the client's address and close with its connection.
 //
-// In many servers an HTTP/1 connection occupies a worker even while idle. So a caller's connection normally has one upstream, and
-// stays with its instance while that keeps the load balanced. Only a caller with fewer connections than the callee has instances
+// In many servers an HTTP/1 connection occupies a worker even while idle. So a client connection normally has one upstream, and
+// stays with its instance while that keeps the load balanced. Only a client with fewer connections than the callee has instances
 // keeps spare upstreams, so that its requests still rotate among them.
 
 import Identity
@@ -39,8 +39,8 @@ final class Upstream {
 
     fileprivate var isIdle: Bool { endpoint?.isIdle ?? !isInUse }
 
-    /// Whether the upstream can take another request. An HTTP/1 connection with unsolicited input can't, because it would be
-    /// mistaken for the next response.
+    /// Whether the upstream can take another request. An HTTP/1 connection with unsolicited input can't, because that input would
+    /// be mistaken for the next response.
     fileprivate var acceptsRequests: Bool {
         !pipe.hasEnded && (endpoint?.acceptsNewStreams ?? (requestCount == 0 || !pipe.hasInput))
     }
@@ -48,12 +48,12 @@ final class Upstream {
 
 final class UpstreamPool {
     let caller: HTTPPipe
-    /// The load balancer for the callee's port, or nil on the callee's side.
+    /// The load balancer for the callee's port, or nil in the server's sidecar.
     let route: BalancedRoute?
     private(set) var upstreams: [Upstream] = [] { didSet { countSpares() } }
     /// Whether the connection uses HTTP/2, and so keeps an upstream to each instance.
     var isMultiplexed: Bool = false
-    /// When to close the caller's connection because it has no upstream left; nil while it has one.
+    /// When to close the client's connection because it has no upstream left; nil while it has one.
     private(set) var deadline: MonotonicTime?
 
     private unowned let worker: HTTPWorker
@@ -62,11 +62,11 @@ final class UpstreamPool {
     private var wasLastReset: Bool = false
     private var spareCount: Int = 0
 
-    /// How long a spare upstream may stay idle before it is closed. The client doesn't know its age, and so can't avoid the
-    /// server's idle timeout.
+    /// How long a spare upstream may stay idle before it is closed. The limit is short because the client doesn't know the
+    /// upstream's age, and so can't avoid the server's idle timeout.
     private static let staleAge: MonotonicTime.Duration = .seconds(1)
-    /// How long the caller's connection stays open after the program closes its last upstream. `replacedTimeout` applies if the
-    /// instance has left.
+    /// How long the client's connection stays open after the server closes the last upstream. `replacedTimeout` applies instead
+    /// if the instance has left.
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
     private static let replacedTimeout: MonotonicTime.Duration = .seconds(60)
 
@@ -156,7 +156,7 @@ final class UpstreamPool {
         return (upstream, route.balancer.startRequest(on: upstream.pipe.link, at: now))
     }
 
-    /// The upstream that represents the program while no request is in progress.
+    /// The most recently used upstream, or else the newest one.
     var current: Upstream? { upstreams.first { $0 === latest } ?? upstreams.last }
 
     func finishTicket(_ ticket: inout RequestBalancer.PendingRequest?, _ result: RequestBalancer.Result) {
@@ -233,7 +233,8 @@ final class UpstreamPool {
 
     var isExpired: Bool { deadline.map { $0 <= worker.now } ?? false }
 
-    /// Returns whether an idle caller's connection should stay open. If not, and its last upstream was reset, it is reset too.
+    /// Returns whether an idle client connection should stay open. If not, and the last upstream was reset, resets the client's
+    /// connection too.
     func shouldKeepIdleCaller() -> Bool {
         closeUnused()
         if isExpired, wasLastReset { caller.reset() }
