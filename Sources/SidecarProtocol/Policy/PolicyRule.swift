@@ -159,8 +159,7 @@ extension PolicyRule {
             && matchesIgnoringNames(question)
     }
 
-    /// Returns whether the rule's conditions other than workload names and time match the flow. The index has already compared
-    /// the names.
+    /// Returns whether the rule's conditions other than workload names and time match the flow.
     func matchesIgnoringNames(_ question: PolicyQuery) -> Bool {
         if let ports, !ports.contains(question.port.port) { return false }
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
@@ -175,7 +174,7 @@ extension PolicyRule {
     private func covers(_ channel: PolicyQuery.Channel?, by patterns: [String]) -> Bool {
         switch channel {
         case nil: false
-        // For the question whether any channel is allowed, a deny rule matches only if it covers all channels.
+        // When the query asks whether any channel is allowed, a deny rule matches only if it covers all channels.
         case .any: action == .allow || patterns.contains("*")
         case .named(let name): patterns.contains { GlobPattern(Array($0.utf8)).matches(name) }
         }

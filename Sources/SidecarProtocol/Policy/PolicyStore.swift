@@ -32,7 +32,7 @@ package struct PolicyStore: Sendable {
     package private(set) var policies: [SignedPolicy] = []
     /// The heads of received policies that were already superseded by a stored one.
     private var outdated: [PolicyHead] = []
-    /// For each signing key, its last policy that was replaced by another key's. The newest is last.
+    /// The policies that were replaced by a policy with a different signing key: at most one for each key, with the newest last.
     package private(set) var replaced: [SignedPolicy] = []
     private let keepsReplaced: Bool
     /// The number of times that a new policy has invalidated a stored one by revoking its key.
@@ -67,8 +67,7 @@ package struct PolicyStore: Sendable {
 
     package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
 
-    /// Returns whether the policy with this head would be new, and so should be fetched. A policy that resolves a conflict has a
-    /// higher epoch.
+    /// Returns whether the policy with this version (head) should be fetched, because it could replace or join the stored ones.
     package func needsPolicy(_ head: PolicyHead) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
@@ -123,7 +122,8 @@ package struct PolicyStore: Sendable {
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
         for held in leaving where policy.revokedKey(of: held) == nil { retainReplaced(held) }
-        // Discard all replaced policies if the new one has no ledger, because its release withdraws entries without recording that.
+        // Discard all replaced policies if the new one has no merge ledger. Releases without ledgers remove locks and revocations
+        // without a trace.
         replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(of: policy) }
     }
 

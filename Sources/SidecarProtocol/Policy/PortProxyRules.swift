@@ -99,8 +99,8 @@ package struct PortProxyReport: Hashable, Sendable {
 }
 
 extension PolicyQuery {
-    /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's own port
-    /// relay is also checked as coming from outside.
+    /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's port relay is
+    /// also checked as coming from outside clients.
     package static func flow(
         from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
     ) -> PolicyQuery {
@@ -109,8 +109,8 @@ extension PolicyQuery {
         guard from.workload.isSystemWorkload else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
-            // Only deny rules for outside clients apply here, because a rule that allows them at a workload's published ports
-            // doesn't open its sites.
+            // Apply only the deny rules for outside clients. A rule that allows them at a workload's published ports doesn't open
+            // the workload's sites.
             var clients = PolicyQuery(from: outside, to: to, port: port)
             clients.mayAllow = false
             question.beside = [clients]
@@ -124,8 +124,8 @@ extension PolicyQuery {
         return question
     }
 
-    /// Returns the policy query for outside clients at a `publish` entry. It covers both the target workload and the workload
-    /// that admits the clients.
+    /// Returns the policy query for outside clients at a `publish` entry, or nil if the entry's clients don't count as outside
+    /// clients. The query covers both the target workload and the workload that admits the clients.
     package static func outsideClients(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuery? {

@@ -90,8 +90,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             description = "send the path without . or .. segments, #, %00, invalid escapes, or %2F after ;"
         case .policy: description = Remedy.changePolicy
         case .noRule, .noOutsideRule:
-            // Don't quote a path with special characters, because it comes from the client and must not become a wildcard in the
-            // suggested rule.
+            // Don't copy a path with special characters into the suggested rule. The path comes from the client, and must not
+            // become a wildcard.
             description =
                 request.contains(where: "*\\$".contains)
                 ? "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
@@ -151,7 +151,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         let words = rule.split(separator: " ")
         guard words.count > 3, words[0] == "policy" else { return nil }
         if words[2].hasPrefix("locks[") {
-            // Parse the pattern before quoting it, because the rule's text may come from a peer.
+            // Parse the pattern before putting it into the suggested command, because the rule's text may come from a peer.
             let text = String(words[3].prefix { $0 != ":" })
             let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
             return pattern.map { "remove the lock with mesh policy unlock '\($0)'" }
@@ -216,7 +216,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension FlowRecord {
-    /// Advice on how to allow this refused attempt. Nil if it was allowed, or if there is no known fix.
+    /// Advice on how to allow this refused attempt. Nil if the attempt was allowed, or if there is no known fix.
     package var remedy: Remedy? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
         func workload(_ end: Party) -> WorkloadName? {

@@ -46,7 +46,7 @@ package struct Verdicts: Hashable, Sendable {
     package enum Verdict: UInt8, Hashable, Sendable {
         case deny = 0
         case allow = 1
-        /// Allowed, but the workload refused the last connection.
+        /// The port is allowed but unavailable: the program isn't listening on it, isn't ready, or is being replaced.
         case down = 2
     }
 
@@ -96,8 +96,8 @@ package struct Verdicts: Hashable, Sendable {
     }
 }
 
-/// The frames that `SidecarCore` handles. Data, datagrams, ends of streams, flow-control credit, re-handshakes and renewed
-/// certificates are handled inside the session.
+/// The frames that a session passes to its owner, `PeerLink`, which forwards most of them to `SidecarCore`. Data, datagrams, ends
+/// of streams, flow-control credit and re-handshakes aren't control frames.
 package enum ControlFrame: Hashable, Sendable {
     case open(StreamID, FlowOpen)
     case accepted(StreamID)
@@ -122,7 +122,8 @@ package enum ControlFrame: Hashable, Sendable {
     case borrows(Bool)
     /// Describes the sender's instance, which has its own virtual address.
     indirect case instance(InstanceAddressInfo)
-    /// The sender delivers a stream whose END has arrived, so its peer needn't wait for the program to read it.
+    /// Announces that the sender keeps delivering a stream after its END frame, even if the session closes. The receiver
+    /// therefore needn't wait for the sender's program to read the data.
     case finishesStreams
     case goodbye(CloseReason)
     /// A message between two replicas of one workload's state, as StateGossip encodes it.
@@ -278,8 +279,8 @@ extension CalledPorts {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
-    /// Decodes the ports, ignoring invalid items and those beyond the limit. An unknown format means all ports, which is safe
-    /// because a verdict only tells its reader what it may do.
+    /// Decodes the ports, ignoring invalid items and those beyond the limit. An unknown format means all ports. That is safe,
+    /// because the reply only tells the calling workload what it may do.
     fileprivate init(_ item: CBOR) {
         let numbers = item.asArray?.prefix(Limits.statedPortsMaximum).compactMap(\.asUnsigned)
         self = numbers.map { .ports($0.compactMap(UInt16.init(exactly:))) } ?? .anyPort
@@ -327,8 +328,8 @@ extension Verdicts.Port {
             .unsigned(UInt64(verdict.rawValue)), .text(rule.truncatedRuleText),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
-        // Put the protocol in a later field if the port is balanced by connection. Earlier releases balance every HTTP port by
-        // request, so they must see it as a plain port.
+        // Put the protocol in a later field if the port is balanced by connection. Earlier releases would balance any HTTP port
+        // by request, so they must not see its protocol.
         if let name = http.map({ CBOR.text($0.rawValue) }) {
             row +=
                 balancesByConnection

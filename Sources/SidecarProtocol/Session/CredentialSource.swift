@@ -43,7 +43,7 @@ package final class CredentialSource {
         }
     }
 
-    /// Drops replaced credentials that have expired or exceed the limit. No clock skew is allowed for our own certificates.
+    /// Drops replaced credentials that have expired or exceed the limit. No clock skew is allowed for this sidecar's own certificates.
     private func prune(at now: WallTime) {
         replaced.removeAll { $0.certificate.notAfter <= now }
         if replaced.count > Limits.replacedCredentialsMaximum {

@@ -33,7 +33,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case rekey2 = 0x31
     case rekey3 = 0x32
     case rekeyed = 0x33
-    /// A `PolicyMessage`. A peer that doesn't know it skips it, and keeps the policy that it has.
+    /// A `PolicyMessage`. A peer of an earlier release skips this frame, and keeps its current policy.
     case policy = 0x80
     /// The sequence number of the sender's trust bundle.
     case bundle = 0x81
@@ -44,15 +44,16 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case socket = 0x83
     /// The callee sidecar's `PassedSocketReport` for a stream whose socket was passed to it, sent before it closes the stream.
     case account = 0x84
-    /// The sender's `InstanceAddressInfo`. A peer that doesn't know it sees the sender at its workload's address.
+    /// The sender's `InstanceAddressInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
+    /// address.
     case instance = 0x85
-    /// The sender delivers a stream whose END has arrived, even after a RESET or the end of the session.
+    /// Announces that the sender keeps delivering a stream's data after its END frame, even after a RESET or the end of the session.
     case finishesStreams = 0x86
 }
 
 package struct FrameHeader: Hashable, Sendable {
     package static let byteCount = 7
-    /// The largest body that fits a record beside its length, the header and the tag.
+    /// The size of the largest frame body that fits into a record, together with the length prefix, the frame header and the tag.
     package static let bodyBytesMaximum =
         Limits.recordBytesMaximum - 2 - byteCount - AEAD.tagByteCount
 

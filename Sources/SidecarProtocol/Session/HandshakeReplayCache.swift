@@ -7,7 +7,7 @@ import Primitives
 /// legitimate caller uses a new ephemeral key each time, and never repeats a message. Only messages with a valid tag are cached,
 /// so that an unauthenticated peer can't fill the cache.
 struct HandshakeReplayCache {
-    /// A keyed hash of the whole message, which is sufficient to identify it.
+    /// The keyed hash (tag) of a whole first handshake message, which is sufficient to identify the message.
     private typealias Tag = FirstFlight.Tag
 
     private var newer: Set<Tag> = []

@@ -60,7 +60,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     private let capacity: HandshakeCapacity
     /// The connections that haven't sent a valid first handshake message yet, oldest first.
     private var silent: [Slot] = []
-    /// The number of silent connections per source. Sources with none have no entry.
+    /// The number of connections per source that haven't sent their first handshake message. Sources with none have no entry.
     private var shares: [ConnectionSource: Int] = [:]
     private var handshaking: [Connection] = []
     private var rates: [ConnectionSource: TokenBucket] = [:]
@@ -114,7 +114,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return handshaking.count > capacity.handshaking ? handshaking.removeFirst() : nil
     }
 
-    /// Removes and returns the connections that have been silent for `Limits.handshakeTimeout`.
+    /// Removes and returns the connections that haven't sent their first handshake message within `Limits.handshakeTimeout`.
     package mutating func expire(at now: MonotonicTime) -> [Connection] {
         var expired: [Connection] = []
         while let oldest = silent.first, now - oldest.since >= Limits.handshakeTimeout {
@@ -159,7 +159,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return slot
     }
 
-    /// The source with the most silent connections; in a tie, the one with the oldest.
+    /// The source with the most connections that await their first handshake message. In a tie, the source with the oldest one wins.
     private var sourceWithMostConnections: ConnectionSource? {
         let most = shares.values.max()
         return silent.first { shares[$0.source] == most }?.source
@@ -170,8 +170,8 @@ package struct HandshakeSlots<Connection: Hashable> {
         guard !source.isLoopback else { return true }
         if rates[source] == nil, rates.count >= capacity.sources {
             removeIdleSources(at: now)
-            // If the table is still full, admit the connection. So many sources aren't a single-source flood, and the slot limits
-            // still apply.
+            // If the table is still full, admit the connection. A per-source limit can't stop so many sources, and the slot
+            // limits still apply.
             guard rates.count < capacity.sources else { return true }
         }
         let allowance = TokenBucket(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)

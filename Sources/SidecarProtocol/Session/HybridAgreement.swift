@@ -22,8 +22,8 @@ package struct HybridAgreement {
     /// Creates a hybrid agreement.
     ///
     /// - Parameters:
-    ///   - library: returns the ML-KEM implementation. Called only after a peer has shown that it knows our key, or has offered
-    ///     its own.
+    ///   - library: returns the ML-KEM implementation. Called only after a peer has shown that it knows this side's static key,
+    ///     or has offered an ML-KEM key.
     ///   - makeSeed: returns the given number of fresh random bytes.
     package init(library: @escaping () -> MLKEM?, makeSeed: @escaping (Int) -> SecretBytes) {
         self.library = library

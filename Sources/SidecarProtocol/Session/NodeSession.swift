@@ -196,7 +196,7 @@ package struct NodeSession {
 
     // MARK: Sending
 
-    /// Encrypts a message into the output. Throws if the session isn't established yet.
+    /// Encrypts a message into the output. Throws if the session isn't established, or if the message doesn't fit into a record.
     package mutating func send(_ message: NodeMessage, at now: Now) throws(SessionError) {
         try seal(message.encoded(), at: now)
     }
@@ -302,7 +302,7 @@ extension NodeSession {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
-    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host of our domain.
+    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host of this domain.
     private mutating func verify(
         _ proof: PeerProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {
@@ -340,7 +340,7 @@ extension NodeSession {
         hasGuest = verified.chain.issuer.isGuest || credential.chain.first?.isGuest == true
         phase = .established
         lastHeard = now.monotonic
-        // The certificate may expire in millennia: capping at the rekey interval avoids an overflow.
+        // Cap the session's lifetime at the rekey interval. The cap also avoids an overflow if the certificate expires in millennia.
         let last = verified.validUntil + Limits.peerClockSkew
         let hour = now.wall + Limits.rekeyInterval
         let life = max(min(last, hour).milliseconds, now.wall.milliseconds) &- now.wall.milliseconds

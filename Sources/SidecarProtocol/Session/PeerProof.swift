@@ -56,7 +56,7 @@ struct PeerProof {
         } catch { throw .handshakePayload(error) }
     }
 
-    /// Returns the peer's identity, after verifying that its certificate belongs to our domain, is currently valid, and contains
+    /// Returns the peer's identity, after verifying that its certificate belongs to this domain, is currently valid, and contains
     /// the handshake's static key.
     ///
     /// - Parameters:

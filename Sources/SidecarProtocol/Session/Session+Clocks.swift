@@ -13,7 +13,7 @@ struct SessionTimers {
     /// The number and send time of the unanswered ping that is being timed.
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
-    /// Whether a HEAD was sent since a ping was last due.
+    /// Whether a HEAD frame, which reports the policy version, was sent since a ping was last due.
     var hasSentHead = false
     private var sparedPings = 0
     private(set) var roundTrip: MonotonicTime.Duration?
@@ -57,8 +57,8 @@ struct SessionTimers {
         return pingCount
     }
 
-    /// Returns true, and reschedules, if the due ping can be skipped. HEAD frames already keep an idle session alive, so only
-    /// every fourth ping is sent, to measure the round trip.
+    /// Returns true, and reschedules, if the due ping can be skipped. Periodic HEAD frames already keep an idle session alive, so
+    /// only every fourth ping is needed, to measure the round trip.
     mutating func skipPingIfRedundant(at now: MonotonicTime) -> Bool {
         guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
             return false
@@ -69,7 +69,8 @@ struct SessionTimers {
         return true
     }
 
-    /// The range of round trips that may mostly be scheduling delay while one of the two programs starts, and so are measured again.
+    /// The range of round-trip times that are measured again at the start of a session. Such a time may mostly be scheduling
+    /// delay while one of the two programs starts.
     private static let doubtfulNanoseconds: Range<UInt64> = 150_000..<10_000_000
     private static let firstPingsMaximum: UInt64 = 8
 

@@ -162,8 +162,8 @@ extension Session {
         lastRemoteStream = id.number
     }
 
-    /// Returns the stream, or nil if it has already closed, because its last frames may still have been in flight. Throws if it
-    /// was never opened.
+    /// Returns the stream, or nil if it has already closed. Frames for a closed stream aren't an error, because they may have
+    /// been in flight. Throws if the stream was never opened.
     private func stream(_ id: StreamID) throws(SessionError) -> SessionStream? {
         if let stream = streams[id.number] { return stream }
         let hasBeen = isLocallyInitiated(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream

@@ -40,8 +40,8 @@ extension Session {
         rekeyIfCredentialChanged(at: now.monotonic)
     }
 
-    /// Starts a rekey if the last handshake used an outdated credential, because the peer dialled a replaced key or ours was
-    /// renewed during the handshake.
+    /// Starts a rekey if the last handshake used an outdated credential. That happens if the peer dialled a replaced key, or if
+    /// the credential was renewed during the handshake.
     private func rekeyIfCredentialChanged(at now: MonotonicTime) {
         guard let own, own.certificate.encoded != credential.certificate.encoded else { return }
         beginRekey(at: now)

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The session does no I/O. Its owner (`PeerLink`, or a test) collects `unitByteCount` bytes from the connection,
+//   The session does no I/O. Its owner (`PeerLink`, or a test) collects `nextMessageByteCount` bytes from the connection,
 //   passes them to `receive`, which decrypts them into the owner's buffer, and then calls `nextEvent` until it
 //   returns nil. For sending, the small frames of all streams accumulate in `pending`, and `flush` encrypts them
 //   into the owner's buffer once per event loop iteration. A large payload is encrypted directly from the buffer
@@ -19,8 +19,8 @@
 //   A stream's bytes move in either direction only if its `FlowPermit` admits them. Data for a stream that has no
 //   permit yet is buffered, up to a limit, and returned when the stream is attached.
 //
-//   See the session section of `Limits`. A session never splits datagrams, sends data before the last handshake
-//   message, or uses keys for longer than `Limits.rekeyInterval` plus one handshake.
+//   See the session section of `Limits`. A session never splits datagrams or sends data before the last handshake
+//   message. The initiator starts a rekey after `Limits.rekeyInterval`, and the responder 60 seconds later.
 
 import Identity
 import Primitives
@@ -45,7 +45,7 @@ package final class Session {
     let hybrid: HybridAgreement
     /// Generates a fresh ephemeral key pair for each handshake.
     let makeEphemeral: () -> X25519KeyPair
-    /// Our credential for the next handshake.
+    /// This side's credential for the next handshake.
     var credential: Credential
     let credentials: CredentialSource?
 
@@ -54,7 +54,7 @@ package final class Session {
     /// Whether the session's keys were derived with ML-KEM in addition to X25519.
     package internal(set) var isHybrid = false
     var transport: NoiseTransport?
-    /// Our credential in the latest handshake.
+    /// This side's credential in the latest handshake.
     var own: Credential?
     var nextSend: CipherState?
     var rekey = RekeyState.idle
@@ -152,7 +152,7 @@ package final class Session {
     }
 
     /// Gives an inbound stream its permit (authorization), and returns the data buffered so far. Returns nil if the stream has
-    /// closed, or if the permit is no longer valid, which resets the stream.
+    /// closed or already has a permit. If the permit is no longer valid, resets the stream and returns nil.
     package func attach(_ id: StreamID, permit: FlowPermit) -> HeldPayload? {
         guard let stream = streams[id.number], stream.permit == nil else { return nil }
         let held = stream.held ?? HeldPayload()

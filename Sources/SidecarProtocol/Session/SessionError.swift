@@ -1,11 +1,11 @@
 import Identity
 import Primitives
 
-/// The reason why a session failed or expired. No input from a peer can cause anything worse than one of these errors.
+/// The reason why a session failed or expired.
 package enum SessionError: Error, Equatable, Sendable {
     /// The first bytes aren't a preamble of mesh/1.
     case malformedPreamble
-    /// The preamble's tag doesn't match any of our keys.
+    /// The preamble's tag doesn't match any of this side's keys.
     case wrongPreambleTag
     /// The first handshake message is a replay of one that was already answered.
     case repeatedFirstFlight
