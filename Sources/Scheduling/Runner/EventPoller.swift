@@ -26,7 +26,7 @@ final class EventPoller {
         case reload(Slot)
         /// The exit of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)
-        /// The exit of a volume examination.
+        /// The exit of the process that checks a workload's volumes.
         case examination(WorkloadName, pidfd: Int32)
         /// The exit of `mesh image update`.
         case update(PlacementContext, pidfd: Int32)
@@ -53,13 +53,13 @@ final class EventPoller {
         return lastToken
     }
 
-    /// Removes a descriptor explicitly. Closing it isn't enough if another process has it open too.
+    /// Removes a descriptor from the epoll instance. Closing the descriptor isn't enough if another process has it open too.
     func unwatch(_ descriptor: Int32, _ token: UInt64) {
         _ = mesh_epoll_remove(epoll, descriptor)
         sources[token] = nil
     }
 
-    /// Drops the token of a descriptor that the caller closes.
+    /// Drops a token without removing its descriptor from the epoll instance. Closing the descriptor does that.
     func forget(_ token: UInt64) { sources[token] = nil }
 
     func replace(_ token: UInt64, with source: Source) { sources[token] = source }

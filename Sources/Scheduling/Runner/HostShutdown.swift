@@ -6,8 +6,7 @@ import Glibc
 import SystemIO
 
 enum HostShutdown {
-    /// Whether systemd is shutting down. False unless systemd started the runner, because only then is the runner signalled for
-    /// that reason.
+    /// Whether systemd is shutting down. Always false if systemd didn't start the runner.
     static var isInProgress: Bool {
         guard getenv("INVOCATION_ID") != nil else { return false }
         var ends: [Int32] = [-1, -1]

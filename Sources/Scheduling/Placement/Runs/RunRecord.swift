@@ -28,8 +28,8 @@ package struct RunRecord: Hashable, Sendable {
     /// When the first attempt began or, for a scheduled job, the last scheduled time that was acted on.
     package let time: WallTime
 
-    /// Returns whether this record replaces `other`. A finished state is final, so it wins over the record of a host that doesn't
-    /// know of it yet.
+    /// Returns whether this record replaces `other`. A finished record beats an unfinished one, because a finished state is
+    /// final. Otherwise the higher revision wins.
     func supersedes(_ other: RunRecord) -> Bool {
         (state.isFinished ? 1 : 0, number, host) > (other.state.isFinished ? 1 : 0, other.number, other.host)
     }

@@ -39,7 +39,8 @@ package struct OrderReaders: Sendable {
 
     /// The verified readers, by their keys in the store.
     private(set) var readers: [String: Reader] = [:]
-    /// The raw records as received, retained because a record can arrive before the trust bundle that has its root.
+    /// The reader records as received, verified or not. They are retained because a record can arrive before the trust bundle
+    /// that contains its root.
     private var heard: [String: [UInt8]] = [:]
     private var heardBytes = 0
 
@@ -58,7 +59,7 @@ package struct OrderReaders: Sendable {
         readers[key] = reader
     }
 
-    /// Verifies all records again after a change of revocations or roots, or when a certificate has expired.
+    /// Verifies all records again if `isNew` says that the revocations or roots have changed, or if a reader's certificate has expired.
     mutating func reverifyRecords(_ trust: OrderTrust, isNew: Bool, at now: WallTime) {
         guard isNew || readers.values.contains(where: { $0.certificate.notAfter <= now }) else { return }
         for (key, bytes) in heard { readers[key] = OrderReaders.verified(bytes, under: key, trust, at: now) }

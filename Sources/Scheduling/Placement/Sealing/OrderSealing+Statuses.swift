@@ -1,14 +1,14 @@
-// A host's status is also stored on every host. Its texts that may quote a program or a password are removed, and encrypted for
-// the readers of that workload's orders, which restore them.
+// Encrypts the private parts of a host's status, which is stored on every host. Texts that may quote a program's output or a
+// password are encrypted for the hosts that may read that workload's orders.
 
 import Identity
 import Primitives
 
 extension OrderSealing {
-    /// The status's CBOR key for encrypted texts: one seal per workload, containing `[ [the text's number, text] ]`. Hosts that
-    /// don't know the key ignore it.
+    /// The status's CBOR key for the encrypted texts. The value has one encrypted list per workload, of the form `[ [the text's
+    /// number, text] ]`. Hosts that don't know the key ignore it.
     private static let textsKey: UInt64 = 182
-    /// The maximum number of seals that are decrypted in one status. The texts in further seals stay encrypted.
+    /// The maximum number of encrypted text lists that are decrypted in one status. Further lists stay encrypted.
     private static let sealsMaximum = 256
     private static let placeholder = "the reason is sealed"
 

@@ -41,14 +41,14 @@ package struct OrderSealing {
     private var trust: OrderTrust?
     private var stored: [String: StoredOrderInfo] = [:]
     private var records: [String: [UInt8]] = [:]
-    /// For each key, when it is this host's turn to rewrite it, and the earliest time at which it may rewrite it again.
+    /// `turns` has the time at which this host may rewrite each store key. `pauses` has the earliest time for a repeated rewrite.
     private var turns: [String: MonotonicTime] = [:]
     private var pauses: [String: MonotonicTime] = [:]
     /// The keys whose stored orders may need to be encrypted again. While `isOutdated` is set, all keys are checked.
     private var doubts: Set<String> = []
     private var isOutdated = false
 
-    /// - Parameter seed: 32 random bytes.
+    /// Creates the sealing state from a `seed` of 32 random bytes.
     package init(seed: [UInt8]) { sealer = Sealer(seed: seed) }
 
     /// Returns the workload whose current or previous order is stored under `key`, or nil for any other key.
@@ -96,7 +96,7 @@ package struct OrderSealing {
         if readers.readers != before { isOutdated = true }
     }
 
-    /// The keys that this host publishes. A host whose issuer covers all workloads needs no second record.
+    /// The keys that this host publishes. If the issuer's certificate covers all workloads, only the issuer's key is published.
     private var publishedKeys: [ReaderKey] {
         own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
     }
@@ -151,7 +151,8 @@ package struct OrderSealing {
         return bytes ?? (fields[0] == .bytes([]) ? nil : value)
     }
 
-    /// Returns the form in which an order is written to the store: encrypted, unless it has no spec or older hosts need plain text.
+    /// Returns the form in which an order is written to the store. The order is encrypted, unless it has no full spec, is for one
+    /// of mesh's own workloads, or must be readable by a host of an earlier release.
     package mutating func seal(_ bytes: [UInt8], under key: String) -> [UInt8] {
         guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
             !earlier.requirePlainTextOrders(of: spec.workload)
@@ -176,7 +177,8 @@ package struct OrderSealing {
         return outline.parts
     }
 
-    /// Returns a key of this host that can sign the order's redacted outline. There is none for an order from a removed host.
+    /// Returns a key of this host that can sign the order's redacted outline. Returns nil if this host has none, or if the
+    /// order's own signing key was revoked.
     private func signer(of order: PlacementOrder, _ bytes: [UInt8]) -> ReaderKey? {
         guard let name = order.spec?.workload, trust?.hasRevoked(keyOf: bytes) == false else { return nil }
         return signers.first { $0.certificate.covers(name) && order.issuedAt < $0.certificate.notAfter }
@@ -237,6 +239,7 @@ package struct OrderSealing {
 extension Limits {
     /// The interval between two hosts' turns to repair an encrypted order.
     static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
-    /// The minimum interval between two repairs of one key by one host, for when hosts disagree about the readers.
+    /// The minimum interval between two rewrites of one store key by one host. This limits rewrites while hosts disagree about
+    /// who may read the order.
     static let sealPauseDuration = MonotonicTime.Duration.seconds(1)
 }

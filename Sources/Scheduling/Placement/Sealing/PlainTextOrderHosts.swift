@@ -1,8 +1,7 @@
 // Tracks the hosts whose release predates encrypted orders, and the workloads whose orders must be in plain text for them.
 //
-// A host's status is unsigned, so it can only reduce that set. The justification for plain text is always signed: the host's own
-// announcement, and the names in its issuer's certificate. So a host that pretends to be old exposes only what it may read
-// anyway.
+// A host's status is unsigned, so it alone never causes plain text. That also takes signed data: the host's own announcement, and
+// the names in its issuer's certificate. So a host that pretends to be old exposes only orders that it may read anyway.
 
 import Identity
 import Primitives
@@ -16,7 +15,7 @@ package struct PlainTextOrderHosts: Hashable, Sendable {
 
     package init() {}
 
-    /// - Parameter known: the hosts as this host's node process has verified them.
+    /// Finds the hosts of earlier releases among `others`. `known` has the hosts that this host's node process has verified.
     package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
     {
         hasEarlierNode = known[own]?.readsSealedOrders == false
@@ -29,7 +28,8 @@ package struct PlainTextOrderHosts: Hashable, Sendable {
         }
     }
 
-    /// Returns whether the workload's deployment orders must be written in plain text.
+    /// Returns whether the workload's deployment orders must be written in plain text: for mesh's own workloads, and if a live
+    /// host of an earlier release may run the workload.
     package func requirePlainTextOrders(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || living.contains { mayRun($0, name) }
     }

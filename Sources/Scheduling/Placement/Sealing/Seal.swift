@@ -16,12 +16,12 @@ package struct SealKey: Sendable {
 
     package var publicKey: X25519PublicKey { pair.publicKey }
 
-    /// Derives the key from a signature of a fixed string. Signatures are deterministic, and this one never leaves the process.
+    /// Derives the key by hashing `key`'s signature of a fixed string. The signature is deterministic, and is kept secret.
     package init(of key: SigningKeyPair) {
         pair = X25519KeyPair(secret: BLAKE2b.hash(key.sign(Array("mesh/1 key of a manager's seal".utf8))))
     }
 
-    /// Decrypts a seal. Returns nil if it is damaged or wasn't encrypted for this reader.
+    /// Decrypts data that a `Sealer` has encrypted. Returns nil if the data is damaged or wasn't encrypted for this key.
     package func open(_ bytes: [UInt8]) -> [UInt8]? {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
             let wrapped = fields.parsableElements(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
@@ -35,7 +35,7 @@ package struct SealKey: Sendable {
             .open(nonce: 0, associatedData: [], ciphertext: sealed)
     }
 
-    /// Returns the hints (public key hashes) of the readers for which a seal is encrypted.
+    /// Returns the public key hashes (hints) of the readers for which `bytes` is encrypted.
     static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
         return Set(
@@ -50,7 +50,7 @@ package final class Sealer {
     private var number: UInt64 = 0
     private var ciphers: [X25519PublicKey: ChaChaPoly] = [:]
 
-    /// - Parameter seed: 32 random bytes, which must not be used for any other `Sealer`.
+    /// Creates a sealer from a `seed` of 32 random bytes, which must not be used for any other `Sealer`.
     package init(seed: [UInt8]) {
         self.seed = seed
         pair = X25519KeyPair(secret: BLAKE2b.hash([], key: seed))
@@ -78,7 +78,7 @@ package final class Sealer {
 extension X25519PublicKey {
     fileprivate static let hintBytes = 16
 
-    /// The hash by which a reader finds its entry in a seal.
+    /// The hash of this key, by which a reader finds its copy of the content key in encrypted data.
     var hint: [UInt8] { BLAKE2b.hash(bytes, count: X25519PublicKey.hintBytes) }
 }
 

@@ -60,8 +60,8 @@ package struct Lineage: Hashable, Sendable {
     /// Returns whether this content equals `other`, or was derived from it by writes.
     package func descends(from other: Lineage) -> Bool {
         guard id == other.id else { return false }
-        // Require `other` to be lower, because a snapshot's history may include later points: those of PostgreSQL's log, which
-        // continues during a transfer.
+        // Also require `other` to be the lower version. A snapshot's history may include later versions, because PostgreSQL's log
+        // continues to be sent during a transfer.
         return point == other.point
             || other.point.isLower(than: point) && history.values.contains { $0.points.contains(other.point) }
     }
@@ -90,8 +90,8 @@ package struct Lineage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The number of offers remembered per host. A host whose point has dropped out of the history sets its copy aside under
-    /// another name.
+    /// The number of offered volume versions that are remembered per host. If a host's version is no longer remembered, its copy
+    /// is kept under another name instead of being overwritten.
     package static let lineageOffersMaximum = 4
     package static let lineageHoldersMaximum = 16
 }

@@ -33,7 +33,7 @@ package struct LineageRecord: Hashable, Sendable {
         }
     }
 
-    /// The volume's identity and history, or nil if the record has only a `hold`.
+    /// The volume's identity and history, or nil if the record only stores a start blocker in `hold`.
     package var lineage: Lineage?
     /// The point (version) in the directory's marker, or nil if it has no marker. A volume that is a single file never has one.
     package var marked: VolumePoint?
@@ -44,10 +44,10 @@ package struct LineageRecord: Hashable, Sendable {
     package var isSpool = false
     /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
     package var location = ""
-    /// The epoch up to which this data supersedes all other copies. Set by an adoption, a restore or an accept, and cleared once
-    /// the volume is in use.
+    /// The epoch up to which this data supersedes all other copies. Set when the data is explicitly adopted, restored or
+    /// accepted, and cleared once the volume is in use.
     package var chosenOver: UInt64?
-    /// Whether the data in use came from an adoption, a restore or an accept, and wasn't created here by an apply.
+    /// Whether the data in use was explicitly adopted, restored or accepted, rather than created here by `mesh apply`.
     package var wasChosen: Bool = false
     package var hold: StartBlocker?
     /// The mount points inside the directory, each with a leading slash.
@@ -55,7 +55,7 @@ package struct LineageRecord: Hashable, Sendable {
 
     package init() {}
 
-    /// The value of `chosenOver` if the data was restored from a backup, whose lineage starts at point zero. Nil for an adopted copy.
+    /// The value of `chosenOver` if the data was restored from a backup, and otherwise nil. Restored data has the version number 0.
     package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {

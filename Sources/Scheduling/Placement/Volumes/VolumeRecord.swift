@@ -22,7 +22,7 @@ package struct VolumeRecord: Hashable, Sendable {
         package var location = ""
         /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases.
         package var repository = ""
-        /// Whether the error occurred after the backup itself had succeeded, in which case another backup wouldn't help.
+        /// Whether the error in `trouble` occurred after the backup itself had succeeded, in which case another backup wouldn't help.
         package var isMade = false
         /// The reason why the last backup failed, or empty if it succeeded.
         package var trouble = ""
@@ -51,7 +51,8 @@ package struct VolumeRecord: Hashable, Sendable {
     /// The reason why a volume lacks copies, or empty if it has all of them.
     package var trouble = ""
     package var backups = BackupStatus()
-    /// The clock readings of the source host and of this host when the copy was offered, in milliseconds since 1970. 0 if unknown.
+    /// `sourceClock` and `ownClock` are the two hosts' clock readings when the copy was offered, in milliseconds since 1970. 0 if
+    /// unknown.
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverNote?

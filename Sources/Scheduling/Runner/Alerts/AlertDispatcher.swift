@@ -24,7 +24,7 @@ final class AlertDispatcher {
     var receivers: [AlertReceiver] { alerting.settings.receivers }
     var troubles: [AlertCondition] { alerting.status.troubles }
 
-    /// Returns whether `mesh apply` has written new settings.
+    /// Reloads the alert settings file, and returns whether it has newer settings.
     func readSettings() -> Bool { alerting.readSettings() }
 
     func merge(_ record: ManagerRecord, _ key: ManagerKey) { alerting.merge(record, key) }
@@ -110,8 +110,8 @@ final class AlertDispatcher {
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.nextMessage(for: receiver, view)
         else { return }
-        // After an outage, only probe before reporting an unconfirmed host loss. If the receiver is reachable again, the hosts
-        // that seemed lost may be too.
+        // If the receiver was unreachable, this host may have been the disconnected one. So only probe the receiver before
+        // reporting an unconfirmed host loss: the hosts that seemed lost may be reachable again too.
         message.isProbe =
             channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
             && message.incident.end == nil
@@ -142,7 +142,8 @@ final class AlertDispatcher {
                     history.record(
                         .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
                 }
-                // Attempts during an outage must not lengthen the backoff after a later rejection.
+                // Cap the count while the receiver is unreachable, so that those attempts don't lengthen the backoff after a
+                // later rejection.
                 channel.failures =
                     failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable

@@ -8,8 +8,8 @@ import Primitives
 import Workloads
 
 struct CopyTroubles {
-    /// How long a copy must keep failing before an alert is raised: five rounds of copying, so that a reboot of the host that
-    /// stores the copy raises none.
+    /// How long a copy must keep failing before an alert is raised. This is five rounds of copying, so a reboot of the host that
+    /// stores the copy raises no alert.
     static let lateDuration = MonotonicTime.Duration.seconds(300)
 
     private var failingSince: [WorkloadName: MonotonicTime] = [:]

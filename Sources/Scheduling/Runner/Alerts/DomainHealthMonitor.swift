@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 struct DomainHealthMonitor {
-    /// For each host that is presumed dead: since when, and the ID of its run at that time.
+    /// For each silent host: the time at which it fell silent, and its runner's start time as known then.
     private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
     /// When a status with a new run ID first arrived from a host that is presumed dead.
     private var bootedAt: [String: MonotonicTime] = [:]
@@ -19,15 +19,15 @@ struct DomainHealthMonitor {
     private var resumesAt = MonotonicTime(nanoseconds: 0)
     /// For each manager: since when its heartbeat has announced a record revision that hasn't arrived.
     private var behindSince: [String: MonotonicTime] = [:]
-    /// The last revision of each host's record, and when that revision arrived if the host is presumed dead.
+    /// The last revision of each manager's record. For a silent manager, `cameAt` is when that revision arrived.
     private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
     /// The problems inferred from the statuses of hosts that run an earlier release, and when each was last seen.
     private var inferred: [AlertCondition: MonotonicTime] = [:]
     /// Whether the alert ledger is up to date with the records of all live managers.
     private(set) var isSettled = false
 
-    /// Notes that the runner is active, and delays alerting if it was suspended. Called at each evaluation, and at each heartbeat
-    /// in between.
+    /// Records that the runner is active. After a long gap since the last call, assumes that this host was suspended and delays
+    /// alerting.
     mutating func noteActivity(at now: MonotonicTime) {
         if let lookedAt, now - lookedAt > Limits.hostSilenceTimeout {
             resumesAt = now + Limits.hostSilenceTimeout
@@ -52,7 +52,7 @@ struct DomainHealthMonitor {
         var view = AlertLedger.View(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
-        // The placer and the statuses are large, and each use in the loop or the sort would copy them.
+        // Copy the placer and the statuses once. They are large, and each access in the loop or the sort would copy them again.
         let placer: HostPlacer = placing.placer
         let others: [HostStatus] = placer.otherHostStatuses
         for (_, index) in zip(others.map(\.host), others.indices).sorted(by: <) {
@@ -113,8 +113,8 @@ struct DomainHealthMonitor {
         return AlertCondition(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
     }
 
-    /// Infers the problems of a host that runs an earlier release, which reports none itself. The host's status names a workload
-    /// in a crash loop, but only between two runs.
+    /// Infers the problems of a host that runs an earlier release, which reports none itself. Such a host's status shows a crash
+    /// loop only between two runs, so each inferred problem is remembered for a while.
     private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [AlertCondition] {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
             inferred[AlertCondition(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
@@ -175,8 +175,8 @@ struct DomainHealthMonitor {
 }
 
 extension Limits {
-    /// How long a host is presumed dead before it is reported as lost. In order: by default, after a shutdown or a drain, and if
-    /// this host has received no heartbeat from it since starting.
+    /// How long a host is presumed dead before it is reported as lost. `lossDuration` is the default. `rebootDuration` applies
+    /// after a shutdown or a drain, and `bootDuration` if the host has sent no heartbeat since it or this host started.
     static let lossDuration = MonotonicTime.Duration.milliseconds(1_500)
     static let rebootDuration = MonotonicTime.Duration.seconds(300)
     static let bootDuration = MonotonicTime.Duration.seconds(30)

@@ -31,7 +31,7 @@ struct DomainReports {
     /// Records the report in a heartbeat of `host`.
     ///
     /// - Parameter report: the part of the heartbeat that holds the report.
-    /// - Returns: whether the host is new or its report has changed.
+    /// - Returns: whether the host is new or its report has changed. False for a new host beyond `Limits.historyHostsMaximum`.
     mutating func recordReport(_ report: CBOR?, of host: String) -> Bool {
         guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return false }
         let former: HostReport? = heard[host]

@@ -16,7 +16,7 @@ struct HostTroubles {
     private var reported = ReportedTroubles()
     private var memory = PressureMonitor()
 
-    /// - Parameter known: the problems that the previous runner process had found.
+    /// Creates the tracker. `known` has the problems that the previous runner process had found.
     init(_ paths: MeshPaths, known: [AlertCondition]) {
         self.paths = paths
         services = ServiceTroubles(known)

@@ -18,7 +18,8 @@ struct ServiceTroubles {
         var text: String
         /// How long the workload must stay healthy before its problem is resolved.
         var calm = Limits.calmDuration
-        /// The version that failed. A different version must stay healthy only for the usual duration.
+        /// The spec version that failed. A different version must stay healthy for at most `Limits.calmDuration` to resolve the
+        /// problem.
         var version: UInt64?
         var wellSince: MonotonicTime?
     }
@@ -27,8 +28,8 @@ struct ServiceTroubles {
     /// When each workload last exited, within the last hour.
     private var ends: [WorkloadName: MonotonicTime] = [:]
 
-    /// - Parameter known: the problems that the previous runner process had found. They stay open until the workloads have proved
-    ///   healthy.
+    /// Creates the tracker. `known` has the problems that the previous runner process had found, which stay open until their
+    /// workloads have proved healthy.
     init(_ known: [AlertCondition] = []) {
         for trouble in known where trouble.kind.concernsService {
             if let name = trouble.workload {
@@ -118,7 +119,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension Limits {
-    /// The minimum and maximum time for which a workload must stay healthy before its problem is resolved.
+    /// The usual and the maximum time for which a workload must stay healthy before its problem is resolved.
     static let calmDuration = MonotonicTime.Duration.seconds(6)
     static let calmMaximum = MonotonicTime.Duration.seconds(1_200)
 }

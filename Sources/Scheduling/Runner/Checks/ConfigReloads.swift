@@ -28,13 +28,14 @@ final class ConfigReloads {
 
     /// Sends the config keys that can be changed at runtime to the instance's sidecar, if they differ in `spec`.
     ///
-    /// - Returns: false if the change requires a restart.
+    /// - Returns: false if the instance must be restarted, because the change requires that or the sidecar can't be reached.
     func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
         guard case .running(let process, _) = entry.phase, var wanted = spec.decodedConfiguration,
             entry.spec.decodedConfiguration?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
-        // Require a restart, because the instance's launcher holds a UDP port for as long as it runs, and the gateway needs that port.
+        // A launcher that publishes a UDP port itself holds it for as long as it runs. Restart the instance, so that the gateway
+        // can take the port over.
         if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {

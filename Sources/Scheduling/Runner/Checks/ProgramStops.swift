@@ -6,7 +6,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A connection to the workload's init, bound to the program's current process and not to a restarted one.
+/// A stop in progress for one program. Its connection to the workload's init process refers to the program's current process, so
+/// a restarted process isn't signalled.
 final class ProgramStop {
     let process: pid_t
     let program: String
@@ -14,7 +15,7 @@ final class ProgramStop {
     /// When the program is sent SIGKILL; nil once the signal was sent.
     fileprivate var killAt: MonotonicTime?
 
-    /// Fails if the workload's init is unreachable.
+    /// Connects to the workload's init process and sends the program SIGTERM. Returns nil if the connection fails.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
         connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
         self.program = program
@@ -30,7 +31,7 @@ final class ProgramStop {
         mesh_send(connection, bytes, bytes.count, nil, 0)
     }
 
-    /// Returns whether the program has exited or doesn't exist.
+    /// Returns whether the init process has replied or closed the connection, which means that the program has exited or doesn't exist.
     func hasExited() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         let count = recv(connection, &buffer, buffer.count, Int32(MSG_DONTWAIT))

@@ -76,7 +76,7 @@ struct RunningCheck {
             .map { String(String(decoding: $0, as: UTF8.self).prefix(200)) }
     }
 
-    /// Kills the check's remaining processes.
+    /// Kills the check's remaining processes, and closes its descriptors.
     func killAndClose() {
         let request = ProgramControlMessage.signal(SIGKILL, toGroup: true).encoded()
         mesh_send(connection, request, request.count, nil, 0)

@@ -78,7 +78,7 @@ extension Runner {
     private func converge(after orders: [PlacementOrder], _ placing: PlacementContext) {
         converge()
         guard placing.scope == .host else { return }
-        // Reapplying an order restarts an exited program immediately.
+        // When an order for this host is applied again, restart its exited programs immediately.
         for case .run(let spec, false, _) in orders.map(\.subject) where !spec.schedule.isSet {
             for entry in supervisor.instances(of: spec.workload)
             where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
@@ -105,7 +105,7 @@ extension Runner {
             fix: "remove some with mesh rm")
     }
 
-    /// Transfers a local workload to the domain. Its instances keep running.
+    /// Transfers a local workload to the domain without stopping its instances. Does nothing if the new spec would need a restart.
     private func transferToDomain(_ spec: WorkloadSpec) {
         guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
         for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {

@@ -12,7 +12,8 @@ extension Runner {
         var client = asking
         guard let requests = client.readRequests(), requests.allSatisfy({ serve($0, &client, token) }) else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // Record a change, because the host agent is a watcher and its exit raises no other event.
+            // The host agent is one of the watchers, and its exit raises no other event. So record a change when a watcher or the
+            // store's relay disconnects.
             if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()

@@ -28,7 +28,7 @@ extension Runner {
                 execute(supervisor.restart(slot, at: MonotonicTime.current()))
             case .takePart: if placing == nil { try joinDomain() }
             case .own(let request): return try answer(request, own)
-            // The host isn't in a domain.
+            // Outside a domain there are no domain workloads to list.
             case .placed where placing == nil: return .done
             default:
                 guard let placing else {

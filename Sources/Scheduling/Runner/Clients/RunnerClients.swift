@@ -41,7 +41,7 @@ final class RunnerClients {
         return watchers.remove(token)
     }
 
-    /// Returns false if there are too many watchers.
+    /// Registers a watch request. Returns false if there are too many watchers.
     func addWatcher(_ token: UInt64, after revision: UInt64) -> Bool { watchers.add(token, after: revision) }
 
     /// Responds to the watchers whose known revision is out of date.

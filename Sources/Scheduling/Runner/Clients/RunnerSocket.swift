@@ -8,8 +8,8 @@ import SystemIO
 import Workloads
 
 enum RunnerSocket {
-    /// Listens at `path`, replacing any existing socket. The caller holds the runner's lock, so such a socket was left by a dead
-    /// runner.
+    /// Listens at `path`, replacing any existing socket. The runner's lock must be held, so that such a socket can only be from a
+    /// dead runner.
     static func listen(at path: String) throws(RunnerFailure) -> Int32 {
         unlink(path)
         guard let socket = Socket.listening(at: path, backlog: 64, isBlocking: false) else {
@@ -21,7 +21,7 @@ enum RunnerSocket {
     /// Returns whether a process is listening at `path`.
     static func isListening(at path: String) -> Bool { listeningProcess(at: path) != nil }
 
-    /// Returns the ID of the process that listens at `path`, or nil if there is none.
+    /// Returns the ID of the process that listens at `path`, or 0 if the ID is unknown. Returns nil if no connection can be made.
     static func listeningProcess(at path: String) -> pid_t? {
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
         defer { close(socket) }

@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// All data from which the runner builds its responses, except durations.
+/// The data from which the runner builds its responses, except durations, which change constantly.
 struct WatchedState: Equatable {
     /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
     /// values is cheap.

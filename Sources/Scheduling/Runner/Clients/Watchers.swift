@@ -33,8 +33,8 @@ struct Watchers<State: Equatable> {
         return connections.remove(connection) != nil
     }
 
-    /// Increments `revision` if the state has changed. Changes are also counted between a watcher's requests, because the watcher
-    /// may have read a state that no longer exists at its next request.
+    /// Increments `revision` if the state has changed. Changes are counted even while a watcher has no pending request, because
+    /// it may have read a state that has changed back by its next request.
     ///
     /// - Parameter current: called only while there are watchers.
     /// - Returns: the connections to answer with `revision`.

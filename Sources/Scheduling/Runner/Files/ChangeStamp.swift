@@ -7,7 +7,7 @@ struct ChangeStamp: Equatable {
     private var seconds = 0
     private var nanoseconds = 0
 
-    /// All missing files have the same stamp.
+    /// Reads the stamp of the file at `path`. All missing files have the same stamp.
     init(_ path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return }

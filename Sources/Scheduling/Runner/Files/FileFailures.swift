@@ -6,7 +6,8 @@ import SystemIO
 /// Performs a file write, and converts its error into a `RunnerFailure`.
 func withRunnerFailure(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFailure) {
     do { try write() } catch {
-        // Name the target instead of the temporary file, which is deleted after a failure, unless opening the temporary file failed.
+        // Report the target's path, because the temporary file is deleted after a failure. If opening the temporary file failed,
+        // report that path instead.
         let isGone: Bool = error.call != "open" && error.path.hasSuffix(FileBytes.draftSuffix)
         let path: Substring = error.path.dropLast(isGone ? FileBytes.draftSuffix.count : 0)
         throw RunnerFailure("cannot write \(path)", code: error.code)

@@ -1,11 +1,12 @@
 // The on-disk state of this host's instances: a directory for each workload, and one for each further instance (`web.2`).
 //
-//   spec          the spec, whether it should run, and the placement that put it here; replaced as a whole
-//   config.yaml   the config file from the spec, which is passed to mesh-launch
-//   launch        the running launcher process (see LaunchRecord)
-//   output        the output of mesh-launch (see Output)
-//   end           the exit status, if the instance isn't restarted before the next boot
-//   time          the time up to which the schedule was followed, in milliseconds since 1970
+//   `wish`          the spec, whether it should run, and the placement that put it here; replaced as a whole
+//   `config.yaml`   the config file from the spec, which is passed to mesh-launch
+//   `launch`        the running launcher process (see `LaunchRecord`)
+//   `output`        the output of mesh-launch (see `LaunchOutput`)
+//   `exit`          the FIFO on which the launcher reports that its program has exited
+//   `end`           the exit status, if the instance isn't restarted before the next boot
+//   `time`          the time up to which the schedule was followed, in milliseconds since 1970
 
 import Glibc
 import Identity
@@ -68,18 +69,18 @@ struct ManagedFiles {
         rmdir("\(paths.managedDirectory)/\(name.namespace)")
     }
 
-    /// Stores the wait status of a final run; pass nil when a run has started.
+    /// Stores the wait status of an instance that won't be restarted. Passing nil removes the stored status.
     func recordExitStatus(_ waitStatus: Int32?, of name: WorkloadName) {
         let path = directory(name) + "/end"
         guard let waitStatus, let boot = ManagedFiles.bootID else {
             unlink(path)
             return
         }
-        // If the disk is full, the next runner starts the instance again.
+        // Ignore errors such as a full disk. Without the file, the next runner starts the instance again.
         try? FileBytes.replace(path, with: Array("\(waitStatus) \(boot)".utf8))
     }
 
-    /// Returns how the instance exited, if it has exited since the host booted.
+    /// Returns the exit that `recordExitStatus` has stored since the host booted, or nil if there is none.
     func storedExit(of name: WorkloadName) -> ProcessEnd? {
         let text = FileBytes.read(directory(name) + "/end", limit: 64, followsLink: false).map {
             String(decoding: $0, as: UTF8.self)
@@ -103,7 +104,7 @@ struct ManagedFiles {
             for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
                 let path = "\(paths.managedDirectory)/\(namespace)/\(name)/wish"
                 if var known = ManagedFiles.read(path) {
-                    // The suffix after the dot counts from 1. No workload's name has a dot.
+                    // A directory such as `web.2` holds instance 1, because the suffix counts from 1. Workload names contain no dots.
                     let parts = name.split(separator: ".")
                     if parts.count == 2, let number = UInt32(parts[1]), number > 1 {
                         known.number = number - 1

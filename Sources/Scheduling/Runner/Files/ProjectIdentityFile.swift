@@ -3,8 +3,8 @@ import SystemIO
 import Workloads
 
 extension ProjectIdentity {
-    /// Records which compose project owns the namespace. After `down`, this file is the only source of that fact on a host that
-    /// didn't apply the project.
+    /// Records which compose project owns the namespace. After the project is taken down, a host that didn't apply it has no
+    /// other record of that.
     func saveIfNew(_ paths: MeshPaths) {
         let file: String = paths.projectIdentityFile(namespace)
         let saved: ProjectIdentity? = FileBytes.read(file).flatMap {

@@ -26,7 +26,7 @@ final class RuntimeRecovery {
     private static let delay: MonotonicTime.Duration = .milliseconds(100)
     private static let launchTimeout: MonotonicTime.Duration = .seconds(15)
 
-    /// Schedules a check and returns true if the signal reports a deletion in the runner's directory.
+    /// Schedules a check and returns true if the signal is the directory change notification. Returns false for other signals.
     func handleSignal(_ signal: mesh_signal) -> Bool {
         guard signal.number == notice.signal else { return false }
         checkAt = MonotonicTime.current() + RuntimeRecovery.delay
@@ -80,6 +80,6 @@ final class RuntimeRecovery {
 }
 
 extension Launch {
-    /// Whether the runner's lock is still the file at its path.
+    /// Whether the runner's lock descriptor still refers to the file at the lock's path.
     var holdsLock: Bool { FileBytes.isSameFile(lock, as: files.paths.runnerLock) }
 }

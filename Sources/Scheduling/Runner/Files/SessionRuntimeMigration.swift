@@ -19,7 +19,7 @@ enum SessionRuntimeMigration {
         guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
         try makePrivateDirectory(lasting.nodeDirectory)
         try makePrivateDirectory(lasting.instancesDirectory)
-        // Retry, because a sidecar that loses its node has another one started within 100 ms.
+        // Retry, because a sidecar that loses its node starts another within 100 ms, which may recreate the directory.
         for _ in 0..<50 where isDirectory(session.nodeDirectory) {
             stopNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {

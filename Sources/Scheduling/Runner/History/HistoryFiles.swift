@@ -79,7 +79,7 @@ final class HistoryFiles {
 
     // MARK: Shared store
 
-    /// Prepares for a full read of the shared store, by marking all own pages as unshared.
+    /// Prepares for a full read of the shared store. This host's pages count as missing from the store until they are read there.
     func beginStoreSync(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]

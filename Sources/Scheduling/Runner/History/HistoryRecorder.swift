@@ -40,7 +40,7 @@ final class HistoryRecorder {
         files.add(HistoryEntry(.host, "", text, at: WallTime.current()))
     }
 
-    /// Names the peer of `socket` as the author of the changes that follow.
+    /// Sets the client socket whose peer is recorded as the author of the following changes.
     func attributeRequests(to socket: Int32) { client = socket }
 
     func add(_ entry: HistoryEntry) { files.add(entry) }
@@ -50,7 +50,8 @@ final class HistoryRecorder {
         details: [String: String] = [:], at time: WallTime = WallTime.current(), count: UInt64 = 1
     ) {
         var entry = HistoryEntry(kind, "\(slot.workload)", text, output: output, details: details, at: time)
-        // Record instance 0 for predecessors and overlapping scheduled runs, because their internal numbers mean nothing to users.
+        // Record instance 0 for an old instance that is being replaced, or for an overlapping scheduled run. Their internal
+        // numbers mean nothing to users.
         entry.instance = UInt64(slot.number) < Limits.instancesMaximum ? slot.number : 0
         entry.count = count
         files.add(entry)
@@ -60,7 +61,7 @@ final class HistoryRecorder {
         files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
     }
 
-    /// Records a start. Must be called before the supervisor is notified.
+    /// Records an instance's start. `entry` must be the instance's state from before the start.
     func recordStart(of entry: InstanceSupervisor.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
@@ -70,7 +71,7 @@ final class HistoryRecorder {
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
-    /// Records an instance's exit. Must be called before the supervisor is notified.
+    /// Records an instance's exit. `entry` must be the instance's state from before the exit.
     ///
     /// - Parameter said: the program's last line of output.
     /// - Returns: the recorded text if the exit may raise an alert, otherwise nil.
@@ -102,7 +103,8 @@ final class HistoryRecorder {
             details["reason"] = "unhealthy"
         }
         record(.end, slot, text, output: output, details: details)
-        // mesh's own workloads exit routinely, for example when the host joins a domain.
+        // Raise no alert for mesh's own workloads unless they fail repeatedly. They exit routinely, for example when the host
+        // joins a domain.
         guard !slot.workload.isMeshOwn || entry.failures >= Limits.failuresBeforeMove else { return nil }
         return text
     }
@@ -125,7 +127,7 @@ final class HistoryRecorder {
         reasons[process] = reason
     }
 
-    /// Records that an instance has moved to this host.
+    /// Records a move to this host, if another host has an assignment for the instance.
     func recordArrival(of slot: Slot, _ placing: PlacementContext, at now: MonotonicTime) {
         let placer = placing.placer
         let holders = placer.otherHostStatuses.filter { $0.assignments[slot] != nil }
@@ -287,7 +289,7 @@ final class HistoryRecorder {
         setbacks = all
     }
 
-    /// Records why this host refuses workloads. An unmet requirement counts only if no other host accepts the
+    /// Records why this host refuses workloads. A refusal for an unmet requirement is recorded only if no other host accepts the
     /// workload.
     func recordRefusals(_ own: PlacementContext, _ placing: PlacementContext?) {
         var all: [WorkloadName: HostStatus.Refusal] = [:]

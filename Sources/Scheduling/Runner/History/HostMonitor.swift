@@ -141,7 +141,7 @@ final class HostMonitor {
 }
 
 extension Limits {
-    /// The polling interval for disk, memory, backups and certificates. It is five times as long on a
-    /// quiescent host, and on a standalone host without alerts.
+    /// The polling interval for disk, memory, backups and certificates. It is five times as long on an idle host of a domain, and
+    /// on a standalone host without alert receivers.
     static let troubleDuration = MonotonicTime.Duration.seconds(2)
 }

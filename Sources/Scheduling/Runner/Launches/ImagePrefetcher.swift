@@ -96,7 +96,8 @@ final class ImagePrefetcher {
 }
 
 extension WorkloadSpec {
-    /// Returns the stored image that the spec was applied with, or nil if this host doesn't have that image.
+    /// Returns the stored image with the digest that the spec names or, if it names none, with this name. Returns nil if this
+    /// host lacks the image.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         func read(_ path: String) -> StoredImage? {
             FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {

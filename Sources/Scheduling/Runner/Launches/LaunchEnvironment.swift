@@ -12,7 +12,7 @@ enum LaunchEnvironment {
     ]
 
     static func inheritedVariables() -> [String] {
-        // `MESH_ENVIRONMENT` lists further variables, which a launcher passes on to its sidecar.
+        // `MESH_ENVIRONMENT` has a comma-separated list of further variables to inherit.
         let more: [Substring] =
             getenv("MESH_ENVIRONMENT").map { String(cString: $0).split(separator: ",") } ?? []
         let kept: [String] = kept + more.map(String.init)

@@ -19,10 +19,11 @@ enum LaunchOutput {
         return Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
     }
 
-    /// Returns the last line of output of the program or of its mesh-launch, which may explain why the program exited.
+    /// Returns the last line of output of the program or of its mesh-launch, whichever was written later. The line may explain
+    /// why the program exited.
     static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
-        // Each instance writes to the first log that was free. The log of an exited instance is recognized by its last line,
-        // which mesh wrote.
+        // Logs aren't tied to instance numbers, because each instance takes the first free log. So use the newest log that ends
+        // with a line from mesh, which marks an exited instance.
         let directory = files.paths.outputDirectory(name)
         let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"

@@ -1,7 +1,8 @@
-// Watches launchers for their exit, including those that outlive their programs to deliver the last bytes.
+// Watches launchers for their exit. A launcher may outlive its program while it delivers the program's last network traffic (draining).
 //
 // Such a launcher sends an `ExitNotice`. The runner then treats the instance as exited, so that its successor starts immediately.
-// An instance that is being stopped has no successor, and stays "ending" so that `mesh stop` and the gateway's ports wait for it.
+// If the whole workload is being stopped, the instance stays in the phase `ending`, so that `mesh stop` and the gateway's ports
+// wait for it.
 
 import CLinuxShims
 import Glibc
@@ -15,7 +16,8 @@ final class LaunchWatcher {
     private let poller: EventPoller
     private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
     private(set) var draining: [pid_t: DrainingLaunch] = [:]
-    /// Until when the sidecar of a killed launcher may still be closing its connections, and so still hold its workload's name.
+    /// For each workload whose launcher was killed, the time until which the orphaned sidecar may still be closing connections
+    /// and holding the workload's name.
     private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
 
     private static let orphanDuration: MonotonicTime.Duration = .seconds(10)

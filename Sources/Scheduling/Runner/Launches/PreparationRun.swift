@@ -45,7 +45,7 @@ struct PreparationRun {
         if !preparation.laterSteps.isEmpty { runPostStartSteps(account) }
     }
 
-    /// Runs the post-start steps in a detached process, because they wait for the program that the calling process goes on to launch.
+    /// Runs the post-start steps in a detached process. The steps wait for the program, which this process has yet to launch.
     private func runPostStartSteps(_ account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {

@@ -28,7 +28,7 @@ struct ProgramActivity {
     private mutating func addPrograms(below initial: pid_t) {
         for (child, name) in PreparationRun.children(of: initial) {
             if name == "mesh-launch" || name == "init" && !PreparationRun.hasExecuted(child) {
-                // A fork of init that has no children is a program that hasn't been executed yet, or a helper.
+                // This fork of the init process hasn't executed a program, so examine its children instead.
                 addPrograms(below: child)
             } else {
                 add(child, isProgram: true)

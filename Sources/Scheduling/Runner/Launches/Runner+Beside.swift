@@ -1,5 +1,5 @@
-// Starts the new version of a single-instance workload while its predecessor still runs on this host, unless the two must not run
-// together (`InstanceSupervisor+Predecessors`).
+// Starts the new version of a single-instance workload while the old version still runs on this host, if the two may run
+// together. See InstanceSupervisor+Predecessors.swift.
 
 import Glibc
 import Identity
@@ -9,9 +9,9 @@ import Primitives
 import Workloads
 
 extension Runner {
-    /// Frees a slot for a new version if the current instance may keep serving meanwhile.
+    /// Frees a slot for a new version by moving its instance to a spare slot, if that instance may keep serving meanwhile.
     ///
-    /// - Returns: true if this is a rollback, and the predecessor was moved back into its slot.
+    /// - Returns: true only for a rollback, in which the still running old instance was moved back into the slot.
     func vacateSlot(
         in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
         _ placing: PlacementContext,
@@ -44,8 +44,8 @@ extension Runner {
     private func mayRun(_ new: WorkloadSpec, beside old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
-        // A program that runs outside an image may need exclusive use of any host file, so it overlaps only if its config demands
-        // no downtime.
+        // A program outside an image may need exclusive use of any host file. Run two versions together only if the disruption
+        // budget allows no downtime.
         if old.imageNames.isEmpty || !old.programs.isEmpty {
             return new.placement.budget?.maximumUnavailable(of: 1) == 0
         }
@@ -57,7 +57,8 @@ extension Runner {
         }
     }
 
-    /// Moves an instance and its files to another slot number, without affecting its running program.
+    /// Moves an instance and its files to another slot number, without affecting its running program. Returns false if a config
+    /// reload is pending or the directory can't be renamed.
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),

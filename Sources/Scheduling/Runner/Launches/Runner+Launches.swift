@@ -158,15 +158,17 @@ extension Runner {
         }
     }
 
-    /// Stops a running instance. It starts again once it has a lease, regardless of its `restart` policy.
+    /// Restarts a running instance regardless of its `restart` policy, and logs the reason. Does nothing if the instance is
+    /// stopped or stopping.
     func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("stopping \(slot): \(reason)")
         execute(supervisor.restart(slot, at: now))
     }
 
-    /// Restarts launchers that can't recreate their runtime directory: those of an earlier release or another user. Without the
-    /// directory they get no health checks, and aren't paused for snapshots.
+    /// Restarts the instances with `restart: always` whose launchers haven't recreated their runtime directories. Launchers of an
+    /// earlier release or another user can't do so. Without the directory, an instance gets no health checks and isn't paused for
+    /// snapshots.
     func restartUnreachableLaunches(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {
@@ -211,7 +213,8 @@ extension Runner {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         checks.remove(name)
         do throws(RunnerFailure) {
-            // Skip the health check until the program has run, because it would judge the files that the previous run left behind.
+            // Skip the health check until the program has run for a moment. Otherwise the check could pass on files that the
+            // previous run left behind.
             guard name.question != .health || supervisor.lasting.contains(process),
                 let path = instances.commandSocketPath(of: process)
             else { throw RunnerFailure("the program has not started yet", fix: "") }

@@ -1,5 +1,5 @@
-// Tracks the container file system changes left on disk by instances that ran before a reboot. A returning instance reuses its
-// changes. Unclaimed changes are discarded as after a move, so that their images' volumes are set aside and listed.
+// Tracks the container file system changes left on disk by instances that ran before a reboot. An instance that returns to this
+// host reuses its changes. Other changes are discarded, and the volumes that their images declare are kept under another name.
 
 import Glibc
 import Identity
@@ -33,7 +33,8 @@ final class StrandedChanges {
         slots = found.subtracting(supervisor.kept.keys)
     }
 
-    /// Announces the marked workloads that have waited for this host's reboot as returning here, until they run or the claim expires.
+    /// Reserves workloads for this host after a reboot, if they have a local data marker and file system changes here. A
+    /// reservation ends when the workload runs here, or after `Limits.claimDuration`.
     func claimReturningWorkloads(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
     ) {

@@ -1,4 +1,4 @@
-// Blocks a workload's start until `mesh` has verified its volumes (`VolumeGate`).
+// Blocks a workload's start until a `mesh` subprocess has checked its volumes; see `VolumeGate`.
 
 import CLinuxShims
 import Glibc
@@ -10,14 +10,14 @@ import SystemIO
 import Workloads
 
 final class VolumeAdmission {
-    /// The examinations of one workload's volumes, which run one after another.
+    /// The checks of one workload's volumes, which run one after another.
     private struct Queue {
         var running: (process: pid_t, occasion: VolumeExamination.Occasion, request: VolumeExamination)?
-        /// The examinations that must finish before the next start.
+        /// The volume checks that must finish before the workload's next start.
         var queued: [(occasion: VolumeExamination.Occasion, request: VolumeExamination)] = []
         /// The last request that passed, and when that result expires.
         var passed: (request: VolumeExamination, until: MonotonicTime)?
-        /// When a failed pre-start examination is retried; nil if no start is waiting.
+        /// When a failed pre-start volume check is retried; nil if no start is waiting.
         var retryAt: MonotonicTime?
         var hasPassed = false
     }
@@ -35,14 +35,14 @@ final class VolumeAdmission {
 
     var nextRetryTime: MonotonicTime? { admissions.values.compactMap(\.retryAt).min() }
 
-    /// Starts the examinations that are due.
+    /// Starts the volume checks that are due.
     ///
-    /// - Returns: the slots that may not start now.
+    /// - Returns: the slots that may not start until their volumes have passed a check.
     func blockedSlots(_ supervisor: InstanceSupervisor, at now: MonotonicTime) -> [Slot] {
         var held: [Slot] = []
         var waiting: Set<WorkloadName> = []
         for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
-            // Skip starts that aren't due yet. They are examined when due, so the supervisor must still wake up for them.
+            // Skip starts that aren't due yet. Blocking them now would remove the supervisor's timer, and they would never be checked.
             guard case .idle(let due?) = entry.phase, due <= now, !supervisor.held.contains(entry.slot),
                 let request = examination(of: entry)
             else {
@@ -62,7 +62,7 @@ final class VolumeAdmission {
         return held
     }
 
-    /// Queues an examination that records the volumes' use, or sets them aside after a removal.
+    /// Queues a volume check that records the volumes' state after use, or sets them aside after a removal.
     func enqueueExamination(of entry: InstanceSupervisor.Kept?, _ occasion: VolumeExamination.Occasion) {
         guard let entry, let request = examination(of: entry),
             occasion != .removal || request.mounts.contains(where: { $0.source == .image })
@@ -104,7 +104,7 @@ final class VolumeAdmission {
 
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
-    /// The workloads for which an examination is running or queued that records their volumes' state after a program's exit.
+    /// The workloads with a running or queued volume check that records the volumes' state after a program's exit.
     var workloadsBeingRecorded: Set<WorkloadName> {
         Set(
             admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }
@@ -145,6 +145,6 @@ final class VolumeAdmission {
 }
 
 extension Limits {
-    /// How often a blocked volume is examined again, so that a late mount unblocks it.
+    /// How often a blocked volume is checked again, so that a late mount unblocks it. A passed check stays valid for the same time.
     static let examinationInterval = MonotonicTime.Duration.seconds(2)
 }

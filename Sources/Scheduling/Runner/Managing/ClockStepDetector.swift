@@ -31,7 +31,7 @@ struct ClockStepDetector {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether the instance should run, and its last launcher exited before starting the program.
+    /// Whether the instance should run, and its last launcher exited with code 125, which means that the program wasn't started.
     fileprivate var isAwaitingLaunchRetry: Bool {
         guard case .idle = phase, case .exited(code: 125, _)? = lastEnd else { return false }
         return startsImmediately

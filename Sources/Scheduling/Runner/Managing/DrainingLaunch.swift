@@ -6,7 +6,7 @@ import Primitives
 /// The launcher has its own time limits. Once its workload is stopped or changed, it gets no more than the stop timeout.
 package struct DrainingLaunch: Sendable {
     package enum Signal: Hashable, Sendable {
-        /// Makes the launcher reset its connections and report them.
+        /// Tells the launcher to stop draining: it resets its remaining connections and reports them.
         case giveUp
         case kill
     }

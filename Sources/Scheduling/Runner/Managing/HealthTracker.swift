@@ -34,7 +34,7 @@ package struct HealthTracker: Sendable {
         startsUntil = now + check.startPeriod + check.interval * UInt64(check.retries)
     }
 
-    /// Makes the next check due immediately, because the program has only just started.
+    /// Makes the next check due immediately and resets the backoff, unless a check is running or the starting state is over.
     mutating func resetBackoff(at now: MonotonicTime) {
         guard health.state == .starting, !isChecking else { return }
         (next, pause) = (now, Limits.firstHealthPause)

@@ -23,7 +23,7 @@ extension InstanceSupervisor {
         at now: MonotonicTime
     ) -> LaunchStates {
         var launches = LaunchStates()
-        // An instance isn't settled until its config reload is confirmed and its predecessor has exited.
+        // Withhold the `settled` flag while a config reload is unconfirmed, or while the previous version's instance is still present.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtraInstance {
             var launch = HostPlacer.LocalInstance(
@@ -35,8 +35,8 @@ extension InstanceSupervisor {
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
-            // Report the instance as stopping until its volumes are examined, so that files that a user removes right after `mesh
-            // stop` aren't attributed to the program.
+            // Report the instance as stopping until its volumes' state is recorded. Otherwise, files that a user removes right
+            // after `mesh stop` would be attributed to the program.
             case .idle where !entry.isWanted && recording.contains(entry.slot.workload):
                 launch.standing = .ending
             // A stopped instance isn't reported. The supervisor retains it only for display, and for its changes to its image's files.

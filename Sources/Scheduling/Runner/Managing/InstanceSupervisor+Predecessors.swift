@@ -20,7 +20,7 @@ extension InstanceSupervisor {
         kept[other] = entry
     }
 
-    /// Stops the predecessors whose successors have passed their trial.
+    /// Stops the old instances whose successors have passed their trial, have completed, or no longer exist.
     mutating func stopReplacedPredecessors(at now: MonotonicTime) -> [Action] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
             let successor = launchStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]

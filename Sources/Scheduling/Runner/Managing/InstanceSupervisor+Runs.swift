@@ -47,7 +47,7 @@ extension InstanceSupervisor {
     /// Applies the domain's run record to an instance that hasn't started on this host.
     ///
     /// - Parameter age: the time since the run's first attempt.
-    /// - Returns: the result that the instance now shows, if it has changed.
+    /// - Returns: the run's final result if the instance has just taken it over from the record, and otherwise nil.
     mutating func applyRunRecord(
         _ record: RunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
     ) -> ProcessEnd? {
@@ -92,8 +92,8 @@ extension InstanceSupervisor.Kept {
         run.tryEndsAt = spec.job.tryDeadline.map { now + $0 }
     }
 
-    /// Returns whether the job's limits allow another attempt after this failure. A launcher that couldn't start the program
-    /// doesn't use up a retry.
+    /// Returns whether the job's deadline and retry limit allow another attempt after this exit. The retry limit doesn't apply if
+    /// the launcher couldn't start the program.
     func mayRetry(after end: ProcessEnd, at now: MonotonicTime) -> Bool {
         guard run.endsAt.map({ now < $0 }) ?? true else { return false }
         return !end.isProgramResult || spec.job.retries.map { run.failures < $0 } ?? true
@@ -143,7 +143,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension ProcessEnd {
-    /// Converts a run record into its result. Fails if the run is still open and may be started.
+    /// Converts a run record into its result. Returns nil if the run is still open and may be started.
     fileprivate init?(_ record: RunRecord) {
         switch record.state {
         case .open: return nil

@@ -33,10 +33,10 @@ package struct InstanceSupervisor: Sendable {
     }
 
     package enum Phase: Hashable, Sendable {
-        /// `due`: when the instance is started; nil if no start is wanted.
+        /// No process is running. `due` is when the instance starts next, or nil if no start is planned.
         case idle(due: MonotonicTime?)
         case running(process: Int32, since: MonotonicTime)
-        /// `killAt`: nil once SIGKILL was sent.
+        /// The launcher has been told to stop. `killAt` is when it gets SIGKILL, or nil once that signal was sent.
         case ending(process: Int32, since: MonotonicTime, killAt: MonotonicTime?)
 
         var isEnding: Bool { if case .ending = self { true } else { false } }
@@ -104,7 +104,7 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Specs
 
-    /// Runs an instance with this spec. A program that is running with an earlier spec is restarted.
+    /// Runs an instance with this spec. A running program is restarted, unless it is a scheduled run and the new spec is scheduled too.
     package mutating func ensureRunning(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
     ) -> [Action] {
@@ -142,7 +142,7 @@ package struct InstanceSupervisor: Sendable {
         for (question, watch) in before where entry.watches[question]?.check == watch.check {
             entry.watches[question] = watch
         }
-        // Without a readiness check, nothing else would mark the instance as ready.
+        // If the new spec drops the readiness check, mark the instance as ready now, because no check will do so.
         return hadReadiness && spec.readiness == nil ? [.tell(slot, process: process, isReady: true)] : []
     }
 
@@ -305,7 +305,7 @@ package struct InstanceSupervisor: Sendable {
         else { return [] }
         defer { kept[name] = entry }
         let isOver = entry.watches[question]?.finishCheck(answer, at: now) == true
-        // Report readiness after every check, since another sidecar may have taken over.
+        // Report readiness after every relevant check, not only on changes, because the instance's sidecar may have been replaced.
         let isAsked =
             entry.spec.readiness != nil
             && (question.isReadiness || entry.readiness == nil && question == .health)
@@ -327,7 +327,7 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Timers
 
-    /// Returns the actions that are due. After a start action, the caller must call `recordStart` or `ended` before calling this again.
+    /// Returns the actions that are due. Each start action must be followed by `recordStart` or `recordExit` before the next call.
     package mutating func dueActions(at now: MonotonicTime) -> [Action] {
         var orders: [Action] = stopOverdueRuns(at: now)
         for name in kept.keys.sorted() {

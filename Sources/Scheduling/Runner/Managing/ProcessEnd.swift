@@ -18,7 +18,7 @@ package enum ProcessEnd: Hashable, Sendable {
     /// A job had started on `host`, which hasn't reported the result.
     case lost(host: String)
 
-    /// - Parameter waitStatus: the status from wait(2). It is decoded here because Swift can't import the C macros.
+    /// Decodes a status from wait(2) by hand, because Swift can't import the C macros. `said` is the program's last line of output.
     package init(waitStatus: Int32, said: String) {
         let signal = waitStatus & 0x7F
         if signal == 9 || signal == 0 && waitStatus != 0,
@@ -30,8 +30,8 @@ package enum ProcessEnd: Hashable, Sendable {
         self = signal == 0 ? .exited(code: waitStatus >> 8 & 0xFF, said: said) : .killed(signal: signal)
     }
 
-    /// Whether the result is the program's own. A launcher that can't start the program exits with 125 to 127, and another host
-    /// may do better.
+    /// Whether the result comes from the program itself. False for exit codes 125 to 127, which mean that the launcher couldn't
+    /// start the program, and for a failed start or an unknown status.
     var isProgramResult: Bool {
         switch self {
         case .exited(let code, _): !(125...127).contains(code)

@@ -13,7 +13,7 @@ package struct Timetable: Sendable {
     }
 
     private var entries: [WorkloadName: Entry] = [:]
-    /// How far a clock may be set back without repeating scheduled times.
+    /// The largest backward step of the clock after which scheduled times aren't repeated.
     private static let timeout = MonotonicTime.Duration.seconds(3_600)
 
     package init() {}
@@ -121,8 +121,8 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Whether the instance runs in addition to the assigned ones, as a predecessor or an overlapping scheduled run. Such an
-    /// instance is removed when it exits.
+    /// Whether the instance runs in addition to the assigned ones: an old version that is being replaced, or an overlapping
+    /// scheduled run. Such an instance is removed once it has exited and won't be restarted.
     package var isExtraInstance: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsImmediately: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }

@@ -37,7 +37,7 @@ final class DismissalWatch {
 
     private func readStoredDismissal() -> HostExclusionReason? {
         if HostRestoration(in: paths.replacedFile, paths) != nil { return .replaced }
-        // A host that has never met another one needn't parse its policy.
+        // Skip a host that has never known another host, which avoids parsing its policy.
         guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
             let issuer = PlacementContext.issuerCertificate(paths),
             let trust = try? trust.current()

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension HostRestoration {
-    /// Fails if the file is unreadable, or belongs to an issuer from before this host rejoined.
+    /// Reads a restoration record. Returns nil if the file is unreadable, or doesn't belong to this host's current issuer.
     init?(in file: String, _ paths: MeshPaths) {
         guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
             return nil
@@ -52,7 +52,7 @@ final class DuplicateHostWatch {
     }
 
     var isClone: Bool { clones?.isClone == true }
-    /// The marker that identifies this runner process in its heartbeats.
+    /// The identity of this runner process, which is sent in its heartbeats.
     var ownMark: RunnerRunIdentity? { clones?.own }
 
     /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.

@@ -58,8 +58,8 @@ struct EligibilityCheck {
         return nil
     }
 
-    /// Returns a reason not to run the workload here if the volumes that it uses without being pinned to them (untied volumes)
-    /// are on one other host, unless it might be unable to run there.
+    /// Returns a reason to run the workload on another host: its volumes don't pin it, but are all on that one host. Returns nil
+    /// if placement rules or required paths might keep the workload off that host.
     private func ineligibilityReason(ofUntied spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
@@ -86,8 +86,8 @@ struct EligibilityCheck {
                 return "\(origin.path) does not exist"
             }
         }
-        // Refuse an order without mounts: an earlier release drops the mount roles when it signs an order, and the config's paths
-        // may no longer hold the data.
+        // Refuse an order that has lost its mounts. A host of an earlier release drops them when it signs an order, and the paths
+        // in the config may no longer hold the data.
         guard spec.mounts.isEmpty, !spec.volumes.isEmpty,
             let named = spec.decodedConfiguration?.namedVolumes(),
             spec.volumes.contains(where: {
@@ -97,8 +97,8 @@ struct EligibilityCheck {
         return "a host with an older release signed the deployment order without its mounts; apply it again"
     }
 
-    /// Prevents a start with an empty volume if the order refers to a previous machine with this host's name.
-    /// `VolumeGate` covers orders that identify their machine, which those of 0.2.0 don't.
+    /// Returns a reason if the order refers to a previous machine with this host's name, so that the workload would start with an
+    /// empty volume. This is for orders of release 0.2.0, which don't identify their machine. `VolumeGate` checks later orders.
     private func ineligibilityReason(ofInherited spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
@@ -116,8 +116,8 @@ struct EligibilityCheck {
         {
             return true
         }
-        // Also compare with the time of joining, because the removal may be later than the order, and a new label or duty
-        // replaces the removal order.
+        // Also compare with the time of joining. The removal order alone isn't enough, because any later order for this host's
+        // labels or scheduling status replaces it.
         let file = FileBytes.read(
             paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
         guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {

@@ -53,8 +53,8 @@ final class EmbeddedVolumeFiles {
         volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.qualifiedName(ofVolume:)) })
     }
 
-    /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
-    /// files again.
+    /// Deletes the volumes that were written from orders and are no longer referenced, so that old secrets don't stay on disk. An
+    /// order that is applied again brings its files again.
     func removeUnused(_ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?)
     {
         // Wait while an instance is stopping, because its program may still read its old files.

@@ -1,7 +1,8 @@
 // Tracks instances that read a frozen snapshot of a volume's files (`GeneratedVolume`) instead of the volume.
 //
-// A workload that isn't pinned to a volume (an untied volume) may run on a host other than the volume's home host. It reads
-// frozen files there, and moves to the real data at its next start. Its directory is never treated as the volume.
+// A workload that isn't pinned to a volume may run on a host other than the volume's home host, where it reads the frozen files.
+// If the real volume arrives, the workload uses it from its next start. A directory of frozen files is never treated as the
+// volume.
 
 import Glibc
 import Identity

@@ -28,7 +28,8 @@ final class GatewayReconciler {
 
     func invalidate() { isOutdated = true }
 
-    /// Updates the gateway's order. Must run before the placers consume the changed orders.
+    /// Updates the gateway's deployment order. Must run before the changed orders are consumed, because it reads `changed` to
+    /// detect changes.
     func reconcile(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
         at now: MonotonicTime
@@ -43,7 +44,7 @@ final class GatewayReconciler {
             isOutdated = true
             self.ending = names
         }
-        // A gateway that is starting can't be reloaded yet.
+        // Wait while the gateway is starting, because it can't reload its config yet.
         if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
             supervisor.begun[process] == nil,
             placings.contains(where: { !$0.ordersWithOpenPorts.isEmpty })
@@ -66,7 +67,7 @@ final class GatewayReconciler {
         let wanted = GatewayPlan.configuration(
             for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
         guard wanted != current else { return }
-        // Both the update and the removal work on a full disk.
+        // Neither the update nor the removal needs a successful disk write, so both work on a full disk.
         if let wanted { return own.createLocalOrder(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
         _ = try? own.accept(removal.encodedUnsigned(), at: now)

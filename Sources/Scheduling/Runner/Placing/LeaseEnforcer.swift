@@ -70,8 +70,8 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Removes the lease file. Must run before the supervisor is notified, so that an expired lease doesn't
-    /// count as a failure.
+    /// Removes an exited instance's lease file, and calls `restart` if the lease had expired. Must run before the supervisor
+    /// records the exit, so that an expired lease doesn't count as a failure.
     func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
         if deadline <= now { restart(slot, "its lease expired", now) }

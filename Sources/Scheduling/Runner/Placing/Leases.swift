@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 struct Leases {
-    /// The tag that identifies a lease message. It takes the position that the host name has in a heartbeat.
+    /// The tag that identifies a lease message. It is the message's first field, where a heartbeat has the host name.
     private static let tag = CBOR.unsigned(80)
 
     private let paths: MeshPaths
@@ -147,8 +147,8 @@ extension PlacementContext {
         }
         for voter in record.voters.hosts where voter != host {
             if let status = others.first(where: { $0.host == voter }) {
-                // Treat an initial home host that runs an earlier release as off, because it never votes. The placer waits until
-                // that host's programs have exited.
+                // If the first home host runs an earlier release, it never votes, so treat it as powered off. This is safe
+                // because the placer waits until that host's programs have exited.
                 if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
             } else if case .host(_, PlacementOrder.removedDuty, _)? =
                 orders[PlacementOrder.key(ofHost: voter)]?.order.subject

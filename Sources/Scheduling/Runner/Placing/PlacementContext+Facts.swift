@@ -88,8 +88,8 @@ extension PlacementContext {
         return certificate.contents.names.map(\.description)
     }
 
-    /// Reads this host's lineage records (the ancestry of its volumes' data) into its status. A volume's home host that is
-    /// waiting for the data releases its lease.
+    /// Reads this host's lineage records (the history of its volumes' data) into its status. Also tells the leases which volumes
+    /// are blocked here, so that this host gives up their leases.
     func refreshLineages() {
         let lineages: [String: LineageRecord] = VolumeUsageTimes.lineages(paths)
         guard lineages != facts.details.lineages else { return }

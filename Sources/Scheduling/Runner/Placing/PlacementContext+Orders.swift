@@ -86,13 +86,12 @@ extension PlacementContext {
         return order
     }
 
-    /// Stores a workload's previous order again, after it was signed with another key.
+    /// Stores a workload's previous order from `mesh`, such as a fallback or an order that was signed again with another key.
     func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
         storeFormer(bytes, of: try readFullOrder(bytes).key, at: now)
     }
 
-    /// Decodes an order, and rejects an outline (an order whose encrypted parts this host can't read), which would replace the
-    /// full spec if it were signed again.
+    /// Decodes and verifies an order. Throws for a redacted order (outline), which would replace the full spec if it were signed again.
     func readFullOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try decodeAndVerify(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
@@ -152,8 +151,8 @@ extension PlacementContext {
         }
     }
 
-    /// Creates a local order for a spec without one, such as an instance of an earlier release or one whose
-    /// order was lost.
+    /// Creates, stores and applies an order for this host only. This is for specs that don't come from `mesh`, such as the
+    /// gateway's or an adopted instance's.
     func createLocalOrder(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
@@ -184,7 +183,8 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// Executes a step without syncing to disk, because other hosts have these orders too.
+    /// Writes an order back to the shared store, or puts it into effect. Files aren't synced, because other hosts have these
+    /// orders too.
     private func execute(_ step: OrderConflictResolver.Step, at now: MonotonicTime) {
         switch step {
         case .write(let key, let bytes): store?.write(key, bytes)
@@ -306,8 +306,8 @@ extension PlacementContext {
         // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
-            // A standalone host runs a multi-host file unchanged, and ignores conditions on labels that it
-            // lacks.
+            // A standalone host can run a project file that was written for several hosts, so ignore the home host and conditions
+            // on labels that this host lacks.
             work.placement.conditions.removeAll { facts.labels[$0.label] == nil }
             work.placement.home = ""
         }
