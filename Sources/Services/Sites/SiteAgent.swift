@@ -1,11 +1,11 @@
-// The per-host process that serves HTTPS sites. The volume agent keeps it running while any deployment order has a site.
+// The per-host process that manages HTTPS sites. The host agent (`HostAgent`) keeps it running while any deployment order has a site.
 //
 // Theory of operation
 //
-//   The agent derives a `SitePlan` from the current orders, and `SiteController` decides which of its sites to serve.
-//   These and the `SiteStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The agent
-//   exchanges keys and certificates with the other hosts (`SitePeers`), and takes turns with them at obtaining
-//   certificates (`SiteRenewal`). Caddy continues to serve while the agent is down.
+//   The site agent derives a `SitePlan` from the current orders, and `SiteController` decides which of its sites to serve. These
+//   sites and the `SiteStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The site agent exchanges
+//   keys and certificates with the other hosts (`SitePeers`), and takes turns with them at obtaining certificates
+//   (`SiteRenewal`). Caddy continues to serve while the site agent is down.
 
 import AgentLogic
 import Glibc
@@ -88,7 +88,8 @@ package final class SiteAgent {
             ? changes.pace.delay(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
     }
 
-    /// The paths to check for changes: the order directories, and the order files with sites, which a stop modifies in place.
+    /// The paths to check for changes: the order directories, and the order files that have sites. Those files are listed because
+    /// stopping a workload modifies its file in place, which doesn't change the directory.
     private var orderPaths: [String] {
         OrderScope.allCases.map(paths.ordersDirectory) + orderFiles
     }

@@ -17,7 +17,8 @@ extension SitePlan {
         self.isWanted = isWanted
     }
 
-    /// The domain's routes come first. Each scope is sorted by workload name.
+    /// Returns the routes of all current orders, and whether any of their workloads should run or is only paused. The domain's
+    /// routes come first.
     package static func currentRoutes(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
         var routes = [Route]()
         var isWanted = false

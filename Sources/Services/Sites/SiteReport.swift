@@ -62,7 +62,7 @@ package struct SiteReport {
         status = SiteStatus(runner.paths)
     }
 
-    /// Returns nil if no runner is running.
+    /// Returns nil if no runner is running, or if the sites can't be read.
     init?(_ paths: MeshPaths) {
         guard let runner = try? RunnerClient(paths) else { return nil }
         try? self.init(runner)
@@ -124,9 +124,10 @@ package struct SiteReport {
         }
     }
 
-    /// Requests the certificates of these rows now, skipping any backoff.
+    /// Requests a new attempt for these rows' certificates that have failed, skipping mesh's backoff but not a retry time set by
+    /// the authority.
     ///
-    /// - Parameter isForced: renews valid certificates too.
+    /// - Parameter isForced: whether to renew all of the rows' ACME certificates, even valid ones.
     package func requestCertificates(_ rows: [Row], isForced: Bool) throws {
         let orders = Set(rows.map { plan.certificateSubject(of: $0.name) }).compactMap {
             CertificateOrder($0, in: plan)

@@ -39,7 +39,8 @@ package struct StatusPageAuthenticator {
         try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
-    /// Grants access if `text` is the current one-time login token, and replaces the token. Returns nil otherwise.
+    /// Returns a response that grants access if `text` is the current one-time login token, and replaces that token. Returns nil
+    /// otherwise.
     func redeem(_ text: String) -> HTTPResponse? {
         guard let next = try? StatusPageAuthenticator.makeSecret() else { return nil }
         let isRight = word.update { word in

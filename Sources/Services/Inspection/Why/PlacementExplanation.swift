@@ -15,7 +15,7 @@ struct PlacementExplanation {
     /// A description of the last takeover (automatic failover).
     private var lastTakeover: String?
 
-    /// Returns nil if the domain has no workload of this name.
+    /// Returns nil if this host's runner isn't running in a domain, or `text` doesn't identify exactly one of the domain's workloads.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
         guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.workload(called: text)
         else {

@@ -55,8 +55,8 @@ package struct ReportedRefusal {
         }
     }
 
-    /// The suggested fix. Computed from the callee's configuration if that is known, and otherwise taken from the record. Each is
-    /// the fallback for the other, so that older records get a fix too.
+    /// The suggested fix. If the callee's configuration is known, a fix computed from it is preferred; otherwise the fix in the
+    /// record is. Either falls back to the other, so that older records get a fix too.
     var fix: String? {
         if isCalleeManaged, let callee = workloadName("dst"), rule == Remedy.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"

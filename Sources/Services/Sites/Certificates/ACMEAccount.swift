@@ -41,7 +41,7 @@ struct ACMEAccount {
     /// Registers the account. An authority that already knows the key returns the existing account.
     ///
     /// - Parameter roots: the file with the root of the authority's own TLS certificate, if hosts don't already trust it.
-    /// - Returns: the authority's error message, or nil if the account now exists.
+    /// - Returns: an error message, or nil if the account now exists.
     func register(_ email: String, at directory: String, roots: String?, _ scratch: ScratchDirectory) throws
         -> String?
     {

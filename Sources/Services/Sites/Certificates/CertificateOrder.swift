@@ -45,10 +45,12 @@ package struct CertificateOrder {
         store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settingsHash ? $0 : nil }
     }
 
-    /// Returns whether the name has no certificate from its configured authority, or the certificate is due for renewal.
+    /// Returns whether the name has no certificate from its configured authority, the certificate is due for renewal, or a user
+    /// has forced a renewal.
     func isNeeded(in store: SiteStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
-        // Ignore a creation time in the future. A host whose clock was months ahead may have set it near or after the expiry.
+        // Ignore a creation time in the future. A host whose clock was months ahead may have recorded a time near or after the
+        // certificate's expiry, which would delay the renewal.
         var dated: SiteRecord = held
         if held.time > now { dated.time = held.begin }
         return now >= dated.renewsAt || store.attempt(for: name)?.isForced == true
@@ -123,7 +125,8 @@ package struct CertificateOrder {
                 isFifth ? "--dns.propagation.disable-ans" : "--dns.disable-cp",
             ]
         }
-        // Pass the variables in the environment, which other users can't read, unlike arguments. This process runs only this order.
+        // Pass the site's variables in the environment, because other users can read arguments. Changing the environment is safe,
+        // because this process runs only this order.
         for (key, value) in site.variables { setenv(key, value, 1) }
         setenv("HOME", scratch.path, 1)
         if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }

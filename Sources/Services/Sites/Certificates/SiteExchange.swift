@@ -19,7 +19,8 @@ package struct SiteExchange {
         /// The rank (version number) of each record that the sender has, by record id.
         var ranks: [String: UInt64] = [:]
         var records: [SiteRecord] = []
-        /// In a request, a digest of the domain's sites. The responder waits until its Caddy serves these sites and all stored records.
+        /// In a request, a digest of the sites that both hosts may serve. Before responding, the receiver waits up to 8 s until
+        /// its Caddy serves these sites with all stored records.
         var awaited = ""
         /// In a response, whether the sender has lego installed. `problem` is the reason why the sender isn't serving its sites.
         var hasLego = false

@@ -29,7 +29,8 @@ package struct SiteRenewal {
     private var jobs: [String: SiteJob] = [:]
     /// The combined digest of the sites and records, and the time since which a task has been due for that digest.
     private var waiting: (digest: String, since: Int)?
-    /// The start time of the last round of record exchanges before a task, and the sites and account that the round distributed.
+    /// The start time of the last round of record exchanges before a task. `subject` identifies the sites and the account that
+    /// the round distributed.
     private var round: (subject: String, time: Int)?
     private var pausesUntil = 0
     /// The reason why a due task can't be performed.

@@ -10,7 +10,7 @@ import Workloads
 
 package final class SiteStore {
     let paths: MeshPaths
-    /// The store's directory. Its path includes the domain's id, so that a host that joins another domain doesn't reuse the keys.
+    /// The store's directory. The path includes the domain's ID, so that a host that joins another domain doesn't reuse the keys.
     let directory: String
     private(set) var records: [String: SiteRecord] = [:]
     private var files: [String: (stamp: [Int], record: SiteRecord?)] = [:]

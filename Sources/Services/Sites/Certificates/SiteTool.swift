@@ -51,7 +51,7 @@ package final class ScratchDirectory {
 
     private static func parent(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
 
-    /// Removes the scratch directories of processes that were killed.
+    /// Removes the scratch directories that haven't changed for an hour, which killed processes have left behind.
     static func removeAbandoned(_ paths: MeshPaths) {
         for name in FileBytes.names(in: parent(paths)) {
             let path = "\(parent(paths))/\(name)"

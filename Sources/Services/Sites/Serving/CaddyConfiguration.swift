@@ -37,9 +37,10 @@ struct CaddyConfiguration {
 
     /// Returns the UDP port inside the workload to which the host's `port` is forwarded.
     ///
-    /// HTTP/3 uses separate servers to work around Caddy 2.6, which replies to a datagram from the right address only if it
-    /// listens on that address alone. That version also retains the certificates that a listener started with, and a reopened
-    /// listener sometimes receives nothing. The port therefore changes whenever the certificates do.
+    /// The port is derived from the certificates, so that new certificates get a new listener. Caddy 2.6 retains the certificates
+    /// that an HTTP/3 listener started with, and a listener reopened on the same port sometimes receives nothing. HTTP/3 also
+    /// uses separate servers, because Caddy 2.6 replies to a datagram from the right address only if it listens on that address
+    /// alone.
     func datagramPort(for port: UInt16) -> UInt16 {
         61_000 + UInt16((digest &+ UInt64(plan.securePorts.firstIndex(of: port) ?? 0)) % 4_500)
     }

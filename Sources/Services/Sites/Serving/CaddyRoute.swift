@@ -7,7 +7,7 @@ import Primitives
 import Workloads
 
 struct CaddyRoute {
-    /// The header that tells the program which user passed the password check or login. Removed from clients' requests.
+    /// The header that tells the program which user passed the password check or login. The header is removed from clients' requests.
     private static let userHeader = "X-Forwarded-User"
 
     private let route: SitePlan.Route
@@ -63,8 +63,8 @@ struct CaddyRoute {
         ]
     }
 
-    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection, so that a version rollout, which
-    /// loses no new connections, loses no requests.
+    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. A version rollout then loses no
+    /// requests, because rollouts never drop new connections.
     private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil, versions: [String] = [])
         -> JSON
     {

@@ -21,8 +21,8 @@ struct SiteServer {
     private(set) var problem: CommandError?
     private(set) var signingProblem: CommandError?
     private(set) var blocked: [String: CommandError] = [:]
-    /// The cached config, the digest of its inputs, and the period in which none of its certificates is future-dated or due for
-    /// renewal.
+    /// The cached config, the digest of its inputs, and the period for which the cache is valid. The period ends when a
+    /// certificate of the private authority is due for renewal.
     private var made: (configuration: CaddyConfiguration, source: String, from: Int, until: Int)?
     /// The launcher process whose Caddy loaded or rejected the cached config, its ports, and the error if it was rejected.
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
@@ -34,8 +34,8 @@ struct SiteServer {
     /// The uptime below which a reload skips the one-second connection drain, so that a new Caddy gets its first certificates promptly.
     private static let youth = MonotonicTime.Duration.seconds(15)
 
-    /// The environment entry that marks a Caddy whose launcher can open and close ports while it runs. A 0.2.0 agent restarts
-    /// such a Caddy, as its sidecar requires.
+    /// The environment entry that marks a Caddy whose launcher can open and close ports while it runs. An agent of release 0.2.0
+    /// sees the entry as a change and restarts Caddy, which that release's sidecar requires.
     private static let livePortsMark = "CADDY_PORTS=live"
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -80,7 +80,7 @@ struct SiteServer {
         guard let caddy else { return }
         do {
             let configuration = configuration(plan, store)
-            // Leave a launcher from release 0.2.0 running until the set of ports changes.
+            // Don't restart a Caddy that was started by release 0.2.0 until its set of ports changes.
             let staysEarlier: Bool =
                 standing?.environment.contains(SiteServer.livePortsMark) == false && held == ports
             let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)
@@ -221,7 +221,7 @@ struct SiteServer {
     /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. A rejected config isn't written to the
     /// file, so that the next start uses the last valid config.
     ///
-    /// - Returns: false if Caddy doesn't respond yet.
+    /// - Returns: false if Caddy or its sidecar doesn't respond yet.
     private mutating func load(
         _ configuration: CaddyConfiguration, _ ports: [ServicePort], into row: ManagedWorkload?
     ) throws -> Bool {
@@ -240,8 +240,8 @@ struct SiteServer {
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
         let request = AdminQuery.post(
             "/load", Array(configuration.json(datagrams: datagrams).description.utf8))
-        // First tell active clients to close their connections, because a reload closes idle ones, on which a request may be in
-        // transit.
+        // First tell active clients to close their connections. A reload closes idle connections, and would lose a request that
+        // is in transit on one.
         let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
         defer { unlink(closing) }
         if let row, row.duration > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }

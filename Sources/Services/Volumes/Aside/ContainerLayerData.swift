@@ -61,7 +61,7 @@ package struct ContainerLayerData: Equatable {
         var found: [(host: String, files: ContainerLayerData)] =
             chosen ?? own == own ? onThisHost(paths).map { (own, $0) } : []
         let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
-        // A host's status lists the images of a new workload only after its next survey, so the orders are consulted too.
+        // Consult the orders too, because a host's status lists a new workload's images only after a delay.
         let containers: Set<WorkloadName> = Set(
             StoredOrders.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
         let others: [String] = ((try? domain?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
@@ -95,7 +95,8 @@ package struct ContainerLayerData: Equatable {
         "cannot check whether containers on \(host) keep data outside their volumes: the host did not respond"
     }
 
-    /// Writes a marker file for each movable workload that has data outside its volumes. Implements `MeshPaths.ownFilesSubcommand`.
+    /// Writes a marker file for each movable workload that has data outside its volumes, removes the markers of the other
+    /// workloads, and exits. Implements `MeshPaths.ownFilesSubcommand`.
     ///
     /// - Parameter movable: the workloads that could be handed over to another host.
     package static func markForReboot(_ movable: Set<String>) -> Never {

@@ -25,7 +25,7 @@ extension DataDiscardRequest {
     }
 
     /// Decodes a remote request. Rejects data outside the owners' namespaces, because only the owners are checked against the
-    /// caller's key.
+    /// requesting host's operator key.
     package init(_ query: HostQuery) throws {
         func texts(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try texts("owners").map { try WorkloadName(argument: $0) })
@@ -41,7 +41,7 @@ extension DataDiscardRequest {
         guard areOwn, Set(owners).isSuperset(of: removedStates) else { throw HostMessage.unexpected }
     }
 
-    /// Removes or sets aside the selected data, and returns one line of output per change.
+    /// Removes or sets aside the selected data, and returns messages for the user. Throws if an owner is running.
     package func perform(_ directories: MeshDirectories) throws -> [String] {
         let paths: MeshPaths = directories.paths
         let running: [ManagedWorkload] = try RunnerClient(paths)?.listInstances() ?? []

@@ -18,8 +18,8 @@ import Primitives
 import Workloads
 
 package enum FrozenFileOrderRepair {
-    /// Returns the volumes that `spec` uses without being pinned to their host, and that it writes or another order owns. The
-    /// remaining volumes are read-only and retain their embedded files.
+    /// Returns the volumes whose embedded files are unsafe: `spec` isn't pinned to their host, and either `spec` writes them or
+    /// another order owns them. The remaining volumes are read-only and retain their embedded files.
     static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<
         String
     > {
