@@ -27,7 +27,7 @@ package struct DirectoryChangeNotifier {
 
     package init(signal: Int32) { self.signal = signal }
 
-    /// Returns whether the received signal is a directory notification from the kernel, rather than one sent with kill(2).
+    /// Returns whether `received` is this notifier's signal and came from the kernel, rather than from kill(2).
     package func matches(_ received: mesh_signal) -> Bool { received.number == signal && received.code > 0 }
 
     /// Starts watching a directory, unless it is missing or unreadable. Call this before reading the directory's entries.

@@ -1,13 +1,13 @@
 // A temporary file (a draft) that is written and then renamed over another file.
 //
-// A writer locks its draft, so that other writers can distinguish it from one left by a crash. They then use another name instead
-// of waiting, because the first writer may be a suspended command.
+// A writer locks its draft, so that other writers can distinguish it from one left by a crash. Those writers then use another
+// name instead of waiting, because the lock's holder may be a suspended command.
 
 import Glibc
 
 struct DraftFile {
     let path: String
-    /// The open, locked file. It belongs to this writer until the caller closes the descriptor.
+    /// The open file. Its lock is held until this descriptor is closed.
     let descriptor: Int32
 
     /// Creates an empty file with this name, or with a numbered one if the name is in use.

@@ -1,6 +1,7 @@
 // Syncs files to disk, so that a change survives a power failure. Failures are reported in errno.
 //
-// A new name can reach the disk half a minute before its file's content. So a temporary file is synced first, and renamed afterwards.
+// A file's new name can reach the disk half a minute before its content. A temporary file must therefore be synced before it is
+// renamed.
 
 import CLinuxShims
 import Glibc

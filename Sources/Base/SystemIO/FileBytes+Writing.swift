@@ -25,7 +25,7 @@ extension FileBytes {
     ///
     /// - Parameters:
     ///   - isDurable: whether to sync to disk, so that the guarantee also holds after a power failure.
-    ///   - draft: the name of the temporary file.
+    ///   - draft: the temporary file's path; by default, `path` with `.new` appended.
     package static func replace(
         _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600,
         draft: String? = nil, prepare: (Int32) -> Bool = { _ in true }
@@ -94,8 +94,8 @@ extension FileBytes {
             && write(bytes, to: file) && ftruncate(file, off_t(bytes.count)) == 0
     }
 
-    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte, as a deployment order
-    /// does after a stop.
+    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte. Stopping a workload
+    /// changes one byte of its stored order.
     package static func update(_ path: String, with bytes: [UInt8], isDurable: Bool) throws(FileError) {
         let former: [UInt8]? = read(path, limit: bytes.count, followsLink: false)
         guard former != bytes else { return }

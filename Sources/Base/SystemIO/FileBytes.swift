@@ -1,4 +1,4 @@
-// Reads and writes whole files and streams. Failures are reported in errno, and each caller words its own error message.
+// Reads and writes whole files and streams. The functions that don't throw report failures in errno.
 
 import Glibc
 
@@ -14,7 +14,7 @@ package enum FileBytes {
         return nil
     }
 
-    /// Returns the text of a file of at most 1 MiB, or nil if it can't be read or isn't UTF-8.
+    /// Returns a file's text, or nil if the file can't be read, exceeds 1 MiB, or isn't UTF-8.
     package static func text(_ path: String) -> String? {
         read(path).flatMap { String(validating: $0, as: UTF8.self) }
     }

@@ -7,7 +7,7 @@ package struct FileError: Error, CustomStringConvertible {
     package let fix: String
     /// The system call that failed; nil if mesh itself rejected the file.
     package private(set) var call: String?
-    /// The failed system call's errno, for callers that word their own error message.
+    /// The failed system call's errno; EPERM if mesh itself rejected the file.
     package private(set) var code: Int32 = EPERM
 
     package var description: String { "\(path): \(problem); \(fix)" }

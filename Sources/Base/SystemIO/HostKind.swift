@@ -20,6 +20,8 @@ package enum HostKind: Equatable, Sendable {
                 })
     }
 
+    /// Determines the kind of system.
+    ///
     /// - Parameters:
     ///   - container: the container type that systemd has recorded.
     ///   - firstEnvironment: the environment variables of process 1, which only root can read.
@@ -37,7 +39,7 @@ package enum HostKind: Equatable, Sendable {
         }
     }
 
-    /// A suffix that suggests `--beside`, for advice about a launch that a container's settings prevent. Empty outside
+    /// A suggestion to use `--beside`, to append to the advice when a container's settings prevent a launch. Empty outside
     /// application containers.
     package var besideModeSuggestion: String {
         self == .container

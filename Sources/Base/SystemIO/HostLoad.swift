@@ -10,6 +10,8 @@ package enum HostLoad {
             processors: sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     }
 
+    /// Returns a note about overload if the load is at least three times the number of processors, and otherwise nil.
+    ///
     /// - Parameter loadAverage: the content of /proc/loadavg.
     package static func remark(loadAverage: String, processors: Int) -> String? {
         // Parse only the integer part of the one-minute load average, which is precise enough.

@@ -6,10 +6,12 @@ package struct HostUsage {
     /// The disk's free and total space in bytes; both are 0 if the disk can't be queried.
     package private(set) var diskFree: UInt64 = 0
     package private(set) var diskTotal: UInt64 = 0
-    /// The first bytes of /proc/meminfo and /proc/pressure/memory.
+    /// The first 128 bytes of /proc/meminfo and of /proc/pressure/memory.
     package let memory = HostUsage.text("/proc/meminfo")
     package let stalls = HostUsage.text("/proc/pressure/memory")
 
+    /// Reads the current statistics.
+    ///
     /// - Parameter directory: a directory on the disk to measure.
     package init(diskOf directory: String) {
         var disk = statvfs()

@@ -1,5 +1,5 @@
-// Files and directories that only their owner may write. Any other is rejected with an error that names it and gives a remedy; it
-// is never silently repaired or replaced.
+// Files and directories that only their owner may write. A path with the wrong type, owner or permissions is rejected with an
+// error that gives a remedy. Such a path is never silently repaired or replaced.
 
 import Glibc
 

@@ -3,7 +3,7 @@
 import Glibc
 
 package struct ProcessUsage: Hashable {
-    /// The total processor time in kernel clock ticks, since the first process started.
+    /// The total processor time of the processes and their reaped children, in kernel clock ticks.
     package var ticks: UInt64 = 0
     /// The memory use in bytes, excluding file-backed pages.
     package var memory: UInt64 = 0
@@ -49,7 +49,7 @@ package struct ProcessUsage: Hashable {
         return amounts.isEmpty ? nil : amounts.reduce(0, +) << 10
     }
 
-    /// Parses the processor time from the contents of /proc/PID/stat, including that of the process's exited children.
+    /// Parses the processor time from the contents of /proc/PID/stat, including that of the process's reaped children.
     package static func ticks(ofStatus status: [UInt8]) -> UInt64 {
         // Search from the end, because the process name may itself contain parentheses.
         guard let end = status.lastIndex(of: UInt8(ascii: ")")) else { return 0 }

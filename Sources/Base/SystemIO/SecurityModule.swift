@@ -30,15 +30,17 @@ package enum SecurityModule {
         FileBytes.text("/proc/\(process.map(String.init) ?? "self")/attr/apparmor/current").map(Label.init)
     }
 
-    /// Switches to unconfined from an AppArmor profile that only grants user namespaces, as mesh's own does. Children would
-    /// otherwise inherit the label, and confined daemons accept signals only from unconfined processes.
+    /// Switches to unconfined if this process has an AppArmor profile in unconfined mode. The profile of mesh is one; it only
+    /// grants user namespaces. Children would otherwise inherit the label, and confined daemons accept signals only from
+    /// unconfined processes.
     package static func leaveGrantingProfile() {
         if label()?.mode == "unconfined" { _ = change(to: "unconfined") }
     }
 
-    /// Enters the AppArmor profile for images, before executing a program from an image. Does nothing if the profile isn't loaded.
+    /// Enters the AppArmor profile for programs from images. Does nothing if that profile isn't loaded, or if this process is
+    /// already confined.
     package static func enterImageProfile() {
-        // Stay in a confining profile, which an administrator has applied to mesh.
+        // If an administrator has confined mesh with another profile, stay in that profile.
         guard let current = label(), current.mode.isEmpty || current.mode == "unconfined" else { return }
         _ = change(to: imageProfile)
     }

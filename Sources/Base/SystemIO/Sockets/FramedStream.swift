@@ -15,9 +15,10 @@ package struct FramedStream {
         case tooLong(LengthPrefix.TooLong)
     }
 
-    /// The socket, which the caller is responsible for closing.
+    /// The socket. The stream doesn't close it.
     package let descriptor: Int32
-    /// A liveness check that is called after each second without input. Three false results in a row end the wait before its timeout.
+    /// A liveness check that is called after each second without input, except in a read with its own timeout. Three false
+    /// results in a row end the wait early. The stream's timeout must be set.
     package var isPeerAlive: (() -> Bool)?
 
     package init(descriptor: Int32) { self.descriptor = descriptor }

@@ -14,7 +14,10 @@ package enum HTTPClient {
         package private(set) var sendFailure: Int32?
         private var unsent: ArraySlice<UInt8>
 
-        /// - Parameter socket: a connected socket. The caller closes it, and may first read the rest of a long body from it.
+        /// Creates a call that hasn't sent anything yet.
+        ///
+        /// - Parameter socket: a connected socket. The call doesn't close it, so the rest of a long body can be read from it
+        ///   afterwards.
         package init(_ request: [UInt8], on socket: Int32) {
             self.socket = socket
             unsent = request[...]

@@ -9,6 +9,8 @@ package enum Poll {
         // This must be the only stored property, so that an array of sources can be passed to poll(2) directly.
         fileprivate var entry: pollfd
 
+        /// Creates a source.
+        ///
         /// - Parameters:
         ///   - descriptor: the descriptor to watch; a negative one is never ready.
         ///   - events: a mask of poll(2) events, such as POLLIN.
@@ -31,7 +33,7 @@ package enum Poll {
     package enum Outcome {
         case ready
         case timedOut
-        /// A signal interrupted the wait. The wait isn't retried, because some callers have to handle that signal.
+        /// A signal interrupted the wait. `Poll` doesn't retry, so that the signal can be handled.
         case interrupted
         /// The wait failed, and errno holds the reason.
         case failed
@@ -69,7 +71,7 @@ package enum Poll {
 }
 
 extension Poll {
-    /// A deadline shared by several waits. Its clock stops while the machine is suspended, because the peer is suspended too.
+    /// A deadline shared by several waits. Its clock stops while the machine is suspended, because a local peer is suspended too.
     struct Deadline {
         private let end: Int
 

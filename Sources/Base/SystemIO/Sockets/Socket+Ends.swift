@@ -35,7 +35,7 @@ extension Socket {
         return getsockopt(socket, SOL_SOCKET, SO_PEERNAME, &family, &size) != 0 && errno == ENOTCONN
     }
 
-    /// Whether the socket has a pending error. Unlike `failure(of:)`, this leaves the error for the next read to find.
+    /// Returns whether the socket has a pending error. Unlike `pendingError(of:)`, this leaves the error for the next read to find.
     package static func hasFailed(_ socket: Int32) -> Bool {
         Poll.events(of: .input(socket)) & POLLERR != 0
     }

@@ -70,7 +70,7 @@ extension Socket {
 
     // MARK: Local and peer addresses
 
-    /// Returns the socket's local address and port, or nil for a Unix socket.
+    /// Returns the socket's local address and port, or nil for a Unix socket or on failure.
     package static func localEndpoint(of socket: Int32) -> Endpoint? {
         Endpoint.filled { Int(getsockname(socket, $0, $1)) }.endpoint
     }

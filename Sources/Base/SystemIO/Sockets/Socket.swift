@@ -31,7 +31,9 @@ package enum Socket {
 
     // MARK: Creating sockets
 
-    /// - Parameter family: AF_UNIX, AF_INET or AF_INET6.
+    /// Creates a socket.
+    ///
+    /// - Parameter family: the address family, such as AF_UNIX, AF_INET or AF_INET6.
     package static func make(_ family: Int32, _ kind: Kind = .stream, isBlocking: Bool) -> Int32? {
         let number: Int32 = if case .raw(let number) = kind { Int32(number) } else { 0 }
         let socket = socket(family, kind.type(isBlocking: isBlocking), number)
@@ -45,7 +47,7 @@ package enum Socket {
     }
 
     /// Creates a socket and connects it. A non-blocking TCP socket may still be connecting: wait until it is writable, then check
-    /// `failure(of:)`.
+    /// `pendingError(of:)`.
     ///
     /// - Parameter prepare: sets options before the socket connects.
     package static func connected(
@@ -59,6 +61,8 @@ package enum Socket {
         return keep(socket, unless: code == EINPROGRESS && !isBlocking ? 0 : code)
     }
 
+    /// Creates a socket and binds it.
+    ///
     /// - Parameter prepare: sets options before the socket is bound.
     package static func bound(
         to address: some SocketAddressable, _ kind: Kind = .stream, isBlocking: Bool,
@@ -69,6 +73,8 @@ package enum Socket {
         return keep(socket, unless: bind(socket, to: address))
     }
 
+    /// Creates a socket, binds it, and starts listening.
+    ///
     /// - Parameter prepare: sets options before the socket is bound.
     package static func listening(
         at address: some SocketAddressable, _ kind: Kind = .stream, backlog: Int32, isBlocking: Bool,

@@ -11,7 +11,7 @@ package protocol SocketAddressable {
     func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32
 }
 
-/// A string is treated as the path of a Unix socket, and may have any length.
+/// A string is treated as the path of a Unix socket. The path may be longer than a `sockaddr_un` holds.
 extension String: SocketAddressable {
     package var socketFamily: Int32 { AF_UNIX }
 

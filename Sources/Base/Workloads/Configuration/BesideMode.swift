@@ -21,8 +21,8 @@ package enum BesideMode {
     /// How long open connections may continue after SIGTERM. Kubernetes kills a Pod after 30 s by default.
     package static let drainTimeout: MonotonicTime.Duration = .seconds(25)
 
-    /// Returns the source address that the program sees for a caller: 127.199.0.0/16 with the last 16 bits of the caller's
-    /// virtual address.
+    /// Returns the source address that the program sees for connections from the workload at the VIP `address`: 127.199.0.0/16
+    /// with the VIP's last 16 bits.
     package static func sourceAddress(for address: IPAddress) -> IPAddress {
         IPAddress(v4: 0x7FC7_0000 | (address.v4 ?? 1) & 0xFFFF)
     }
@@ -53,8 +53,8 @@ package enum BesideMode {
     package static func describeCallAddresses(of configuration: WorkloadConfiguration) -> [String] {
         configuration.publish.compactMap { line in
             guard let callee = line.callee, let address = line.address else { return nil }
-            // Warn about a shared port, because the kernel doesn't let a program listen on 0.0.0.0 if any address has a listener
-            // on that port.
+            // Warn if the program serves on the same port, because it can't listen on 0.0.0.0 while the sidecar listens on that
+            // port at another address.
             let isShared: Bool = configuration.serves.contains {
                 configuration.programPort(of: $0) == line.port
             }

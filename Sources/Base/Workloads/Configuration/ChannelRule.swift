@@ -1,4 +1,4 @@
-// An entry of `publishes` or `subscribes`: channels, and the workloads that receive or send their messages.
+// An entry of `publishes` or `subscribes`: a set of channels, and the peer workloads with which their messages may be exchanged.
 
 import Identity
 import Primitives
@@ -51,7 +51,8 @@ package struct ChannelRule: Hashable, Sendable {
         return channels.contains("@") ? channels + "@*" : channels
     }
 
-    /// Whether the rule applies to another workload. It never applies to `own`, whose replicas get every channel.
+    /// Returns whether the rule applies to the peer `workload`. The rule never applies to `own`, the workload that has the rule,
+    /// because its own replicas share all channels.
     package func applies(_ workload: WorkloadName, own: WorkloadName) -> Bool {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }

@@ -12,7 +12,7 @@ extension WorkloadConfiguration {
         package let error: ConfigurationError
     }
 
-    /// Returns all contradictions between keys; empty if the configuration can run. The launcher checks again after adding its flags.
+    /// Returns all contradictions between the configuration's values; empty if there are none.
     package func contradictions() -> [Contradiction] {
         var found: [Contradiction] = []
         found += duplicateEntryErrors("serves", serves.map(\.description))
@@ -268,7 +268,8 @@ extension WorkloadConfiguration {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
 
-    /// Returns the keys whose values differ in `other`, and that can't change while the workload runs.
+    /// Returns the keys whose values differ in `other`, and that can't change while the workload runs. A few entries are phrases
+    /// that describe part of a key.
     ///
     /// - Parameter keepsState: whether the running workload already has a state store, regardless of its configuration.
     package func fixedKeysChanged(

@@ -170,7 +170,7 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// Parses a namespace, normalized by `MeshNames.replacingUnderscores`.
+    /// Parses a namespace, after normalizing it with `MeshNames.replacingUnderscores`.
     package static func namespace(_ text: String) throws(ConfigurationError) -> String {
         let name = MeshNames.replacingUnderscores(text)
         guard WorkloadName.isDNSLabel(name) else { throw invalidLabelError(text, "namespace") }

@@ -50,7 +50,7 @@ package struct ConfigurationKey: Sendable {
         case fixed
         /// The next start applies the value, and a reload ignores it.
         case atNextStart
-        /// The runner applies the value at `mesh apply`; the launch ignores it.
+        /// The value tells the runner how to manage the workload. `mesh apply` applies it, and `mesh-launch` ignores it.
         case ofKeeping
     }
 
@@ -93,8 +93,8 @@ package struct ConfigurationKey: Sendable {
     /// Merges the key's value from the first configuration into the second. For a list, adds the entries that the second lacks.
     package let extend: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
 
-    /// Whether the key is omitted from a generated config unless it is set. Hosts of release 0.2.0 read the configs in deployment
-    /// orders, and reject unknown keys.
+    /// Whether the key is omitted from a generated config unless it is set. This is for hosts of release 0.2.0, which reject a
+    /// deployment order whose config has an unknown key.
     package private(set) var isWrittenOnlyIfSet = false
 
     package var isList: Bool {
@@ -125,7 +125,7 @@ package struct NameResolutionContext: Sendable {
     }
 }
 
-/// A key's value in a format-neutral form, which the caller formats for output.
+/// A key's value in a form that is independent of the output format.
 package indirect enum ConfigurationValue: Sendable {
     case text(String)
     case list([ConfigurationValue])
@@ -139,8 +139,7 @@ extension ConfigurationKey {
 
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
-    /// Creates a key whose value is `true`, `false` or `auto`. For `auto`, `mesh apply` decides, and stores its decision next to
-    /// the deployment order's config.
+    /// Creates a key whose value is `true`, `false` or `auto`. `auto` is stored as nil, and leaves the decision to `mesh apply`.
     static func optionalBoolean(
         _ name: String, _ field: Field<Bool?>, _ change: ChangeHandling, _ explanation: String
     )

@@ -65,8 +65,8 @@ package enum Device: Hashable, Sendable {
     }
 }
 
-/// The container changes that a set of devices requires, according to their CDI files. `mesh` reads those files for the launcher
-/// and the runner.
+/// The changes to a container that a set of devices requires, according to their Container Device Interface (CDI) files. The
+/// `mesh` command reads those files on behalf of the launcher and the runner.
 package struct DeviceEdits: Hashable, Sendable {
     /// The hidden `mesh` subcommand that takes CDI names and outputs the encoded edits.
     package static let subcommand = "device-edits"
@@ -92,7 +92,7 @@ package struct DeviceEdits: Hashable, Sendable {
     /// The directories with driver libraries that the dynamic loader doesn't search by default.
     package var libraryDirectories: [String] = []
     package var groups: [UInt32] = []
-    /// Descriptions of the CDI files' requests that mesh doesn't carry out.
+    /// Descriptions of the edits in the CDI files that mesh doesn't carry out.
     package var notes: [String] = []
     /// Why the devices are unavailable on this host, and what to do about it; empty if they are available.
     package var failure = ""

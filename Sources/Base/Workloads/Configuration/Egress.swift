@@ -62,7 +62,7 @@ extension WorkloadConfiguration.Egress {
         try self.init(host: fields.text(0), port: fields.port(1))
     }
 
-    /// Inserts the separately encoded lines at their original indexes.
+    /// Decodes the entries of the separate list `others`, and inserts them into `lines` at their original indexes.
     static func insert(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
         var next: UInt64 = 0
         for item in others {

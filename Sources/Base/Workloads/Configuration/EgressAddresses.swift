@@ -17,7 +17,7 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
     case network(IPNetwork)
     /// The private networks that the host is directly attached to.
     case lan
-    /// All public addresses, which excludes the host itself, its attached networks and private addresses.
+    /// All public IPv4 addresses other than the host's own.
     case outside
 
     package init(_ address: IPAddress) { self = .network(IPNetwork(address, address.isIPv4 ? 32 : 128)) }
@@ -30,8 +30,9 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
         return network.address
     }
 
-    /// Returns whether the set contains `address`. A network never matches the host itself, addresses reserved for the host's own
-    /// use, or addresses inside the mesh; those need their own `egress` entry, if they can be allowed at all.
+    /// Returns whether the set contains `address`. A set of several addresses never matches an IPv6, link-local or cloud metadata
+    /// address, the host itself, or an address inside the mesh. Those need their own `egress` entry, if they can be allowed at
+    /// all.
     package func contains(_ address: IPAddress, at scope: @autoclosure () -> AddressScope) -> Bool {
         if let singleAddress { return singleAddress == address }
         guard let number = address.v4.map(IPv4Address.init(number:)), !number.isLinkLocalOrMetadata else {

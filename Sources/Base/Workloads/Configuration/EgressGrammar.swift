@@ -7,7 +7,7 @@ extension WorkloadConfiguration.Egress {
     /// Parses a destination (`public`, `lan`, a network, a name or an address), optionally followed by a colon and a port, a port
     /// range or `*`. The default is all ports. Also accepts a URL that has only a host and a port.
     ///
-    /// A single host and port that can never match is still accepted, and `futility` reports it.
+    /// A single host and port that can never match is still accepted, and `reasonNeverMatches` reports it.
     package init(parsing text: String) throws(ConfigurationError) {
         let url = try WebAddress(parsing: text)?.endpoint
         let plain = (url ?? text).lowercased()
@@ -21,8 +21,8 @@ extension WorkloadConfiguration.Egress {
         }
         let destination = try WorkloadConfiguration.Egress.parseDestination(name, in: text)
         self.init(destination, ports ?? .allPorts)
-        // Reject an unreachable host only with several ports. Single-port entries, which earlier releases accepted, get a warning
-        // elsewhere, so that their workloads still launch.
+        // Reject an unreachable host only if the entry has several ports. Earlier releases accepted single-port entries, so those
+        // get only a warning (`egressWarnings`) and their workloads still launch.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.unreachableError(to: host, in: text)
         {
@@ -103,7 +103,7 @@ extension WorkloadConfiguration.Egress {
             fix: "write the host's name, or its IPv4 address")
     }
 
-    /// Returns an error if the text is an IPv6 address or network without the brackets that would separate it from a port.
+    /// Returns an error if the text is an IPv6 address or network without brackets, which egress can't reach. Otherwise returns nil.
     private static func unreachableError(toV6 plain: String, in text: String) -> ConfigurationError? {
         guard let address = plain.split(separator: "/").first, NetworkLiteral.isIPv6(String(address)) else {
             return nil

@@ -1,5 +1,5 @@
-// Warnings about `egress` entries that can't have an effect. They don't fail the launch, because the other entries may be all
-// that it needs.
+// Warnings about `egress` entries that can't have an effect. Such entries don't fail the launch, because the workload may need
+// only the other entries.
 
 import Identity
 import Primitives

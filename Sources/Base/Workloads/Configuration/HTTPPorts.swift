@@ -15,11 +15,11 @@ extension WorkloadName {
 }
 
 extension WorkloadConfiguration {
-    /// The program's ports whose requests are inspected. They can't change while it runs.
+    /// The program's ports whose HTTP requests are inspected. This set can't change while the program runs.
     package var httpProgramPorts: Set<UInt16> { Set(httpPorts.keys.map { programPort(of: $0).port }) }
 
-    /// Returns a served port's HTTP protocol, or nil if it has none. The program's port behind it decides, so that a second
-    /// served port that maps there can't bypass the request rules.
+    /// Returns a served port's HTTP protocol, or nil if it has none. A port counts as HTTP if any HTTP port maps to the same
+    /// program port, so that a second served port can't bypass the request rules.
     package func httpProtocol(of port: ServicePort) -> HTTPProtocol? {
         guard !httpPorts.isEmpty, port.protocol == .tcp else { return nil }
         return httpPorts[port] ?? httpPort(leadingTo: programPort(of: port).port).flatMap { httpPorts[$0] }
@@ -27,12 +27,12 @@ extension WorkloadConfiguration {
 
     package func isHTTP(_ port: ServicePort) -> Bool { httpProtocol(of: port) != nil }
 
-    /// Whether callers keep each connection to this HTTP port at one instance.
+    /// Returns whether calling sidecars send all requests of a connection to this HTTP port to the same instance.
     package func balancesByConnection(_ port: ServicePort) -> Bool {
         portsBalancedByConnection.contains { programPort(of: $0) == programPort(of: port) }
     }
 
-    /// Whether this config uses HTTP syntax that builds up to commit fbf1f80b can't read, although they support HTTP ports.
+    /// Whether this config uses `balance: connection` or request rule syntax that builds up to commit fbf1f80b can't read.
     package var needsExtendedHTTPSyntax: Bool {
         !portsBalancedByConnection.isEmpty
             || accepts.contains { $0.requests.contains(where: \.needsExtendedHTTPSyntax) }
@@ -63,8 +63,8 @@ extension WorkloadConfiguration {
         httpPorts[port]?.rawValue ?? "\(port.protocol)"
     }
 
-    /// Returns whether an `accepts` entry lets the caller connect. An entry with request rules doesn't open ports on which they
-    /// can't be enforced.
+    /// Returns whether the entry `accept` lets the workload `caller` connect to `port`. An entry with request rules opens only
+    /// HTTP ports, because the rules can't be enforced on others.
     package func admits(_ caller: WorkloadName, to port: ServicePort, by accept: Accept) -> Bool {
         accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
             && (accept.requests.isEmpty || isHTTP(port))
@@ -95,8 +95,8 @@ extension WorkloadConfiguration {
 
     // MARK: Checks
 
-    /// Returns the HTTP port that a published port or a site reaches. `target` is either the program's port or, through a
-    /// gateway, a served port.
+    /// Returns the HTTP port that a published port or a site leads to. `target` is the program's port, or a served port if the
+    /// connection passes through a gateway.
     private func httpPort(reachedBy target: UInt16) -> ServicePort? {
         httpPort(leadingTo: target) ?? httpPort(leadingTo: programPort(of: ServicePort(target, .tcp)).port)
     }
@@ -165,7 +165,7 @@ extension WorkloadConfiguration {
 }
 
 extension ConfigurationKey {
-    /// Returns a copy of this key whose flag may be repeated for one caller, to add more request rules.
+    /// Returns a copy of this key whose flag may be given several times for one calling workload, each time with more request rules.
     func mergingRequestRules() -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,

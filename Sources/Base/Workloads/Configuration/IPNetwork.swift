@@ -86,7 +86,7 @@ extension IPAddress {
         for (index, part) in parts.enumerated() {
             var bytes: [UInt8] = []
             if part.isEmpty {
-                // An empty part marks the `::` gap. Ignore one at either end, which a leading or trailing colon produces.
+                // An empty part marks the `::` gap. Skip an empty first or last part, which comes from a leading or trailing `::`.
                 if index > 0, index < parts.count - 1 { after = after ?? [] }
                 continue
             } else if let number = UInt16(part, radix: 16) {

@@ -1,4 +1,4 @@
-// A workload's image settings: its file tree, and how the program starts in it. The terms are docker's.
+// A workload's image settings: the image's file tree, and how the program starts in it. The terms follow Docker.
 
 import Primitives
 
@@ -48,7 +48,10 @@ package struct Volume: Hashable, Sendable {
     /// The options that encode `rslave` in configs and deployment orders. Earlier releases reject `rslave`, but ignore these options.
     fileprivate static let followingOptions: String = "rbind,consistent"
 
-    /// - Parameter followsHost: has no effect on a read-only volume, since the kernel would add later mounts as writable.
+    /// Creates a volume.
+    ///
+    /// - Parameter followsHost: applies only to a writable host path. In a read-only volume, the kernel would add later mounts as
+    ///   writable.
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, followsHost: Bool = false) {
         self.source = source
         self.target = target
@@ -76,7 +79,7 @@ extension Volume {
     /// The kinds of shared scratch directory that are stored on disk, such as `memory/disk.cache:/cache`. Earlier releases store
     /// them in memory.
     package enum ScratchLifetime: String, CaseIterable, Sendable {
-        /// The directory survives exits of an instance's program, until the program's image, command or variables change.
+        /// The directory survives restarts of an instance's program, until the program's image, command or environment changes.
         case ofInstance = "disk."
         /// The directory is empty at each launch.
         case ofLaunch = "disk-once."
@@ -214,7 +217,7 @@ extension ConfigurationGrammar {
         return "SIG" + name
     }
 
-    /// Returns whether `name` is a real-time signal such as `RTMIN+3`, which asks systemd to shut down.
+    /// Returns whether `name` is a real-time signal, such as `RTMIN+3`, the stop signal of systemd.
     private static func isRealTimeSignal(_ name: String) -> Bool {
         name.hasPrefix("RTMIN+") && UInt8(name.dropFirst(6)).map { $0 <= 30 } == true
     }

@@ -14,7 +14,7 @@ package struct LaunchFlags: Hashable, Sendable {
 
     package init() { values = LaunchFlags.empty }
 
-    /// An empty configuration, with a placeholder workload name that is never read.
+    /// An empty configuration. Its workload name is a dummy that is never used.
     private static let empty = WorkloadConfiguration(
         workload: (try? WorkloadName(namespace: "default", name: "flags"))!)
 
@@ -30,7 +30,8 @@ package struct LaunchFlags: Hashable, Sendable {
 
     /// Applies the flags to a config file's configuration. Single values override the file's, and lists extend the file's.
     package func apply(_ configuration: inout WorkloadConfiguration) {
-        // Return early without flags, because most launches have only a file and building the table of keys takes a millisecond.
+        // Return early if there are no flags, because building the table of keys takes a millisecond and most launches have only
+        // a file.
         guard !given.isEmpty || values != LaunchFlags.empty else { return }
         for key in LaunchFlags.keys where key.isList || given.contains(key.name) {
             key.extend(values, &configuration)

@@ -21,13 +21,14 @@ package enum LaunchProtocolLevel {
     package static let handingOver: UInt64 = 4
     /// The level that adds `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
     package static let draining: UInt64 = 5
-    /// The level that adds `SidecarMessage.startHTTP`, including for a gateway that later hands over to a successor.
+    /// The level that adds `SidecarMessage.startHTTP`, including for gateways.
     package static let balancing: UInt64 = 6
     /// The level from which the workload's network has routes for `SubstituteAddresses.baseV6`.
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
-    /// The value attached to a queued SIGTERM, with which a runner asks a launcher to notify the workload's callers before stopping it.
+    /// The value that the runner attaches to SIGTERM with sigqueue(3), to make the launcher notify the workload's callers before
+    /// stopping the program.
     package static let leaveValue = 0x6C65_6176
 }
 
@@ -35,8 +36,8 @@ package enum LaunchProtocolLevel {
 package enum LauncherMessage: Hashable, Sendable {
     /// The first message. The sidecar fetches its certificate while the namespaces are built.
     case start(SidecarStart)
-    /// The network namespaces are ready. The attached descriptors are, in order: W (the workload's namespace), M (the sidecar's;
-    /// veth only), and the TAP device (if `hasTAP`).
+    /// The network namespaces are ready. The attached descriptors are, in order: the workload's namespace (W), the sidecar's
+    /// namespace (M; veth only), and the TAP device (if `hasTAP`).
     case network(SidecarNetwork)
     /// Carries the host socket for a port that `publish` lists.
     case published
@@ -48,13 +49,14 @@ package enum LauncherMessage: Hashable, Sendable {
     case speaks(UInt64)
     /// Carries a descriptor that a previous sidecar saved under this name. All such messages precede `network`.
     case kept(String)
-    /// Carries a descriptor that reports the workload's connections and datagrams that found no listener. They are held in the
-    /// sidecar's network namespace (M).
+    /// Carries a descriptor that reports the workload's connection attempts and datagrams that found no listener. The kernel
+    /// holds their packets in the sidecar's network namespace (M) until the sidecar releases them.
     case dials
-    /// Carries a descriptor that reports pings, multicast, and calls to the workload's own address that found no listener. They
-    /// are held in the workload's network namespace (W).
+    /// Carries a descriptor that reports pings, multicast, and connections to the workload's own address that found no listener.
+    /// The kernel holds these packets in the workload's network namespace (W) until the sidecar passes or drops them.
     case packets
-    /// The program is about to get its stop signal. The sidecar must notify the callers, and reply with `left`.
+    /// The program is about to get its stop signal. The sidecar must notify the workloads that call this instance, and reply with
+    /// `left`.
     case leave
     /// The reply to `openPort`: either a `failure` of 0 with the socket attached, or an errno.
     case port(Publication, failure: Int32)
@@ -74,8 +76,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case failed(String)
     /// Asks the launcher to start a node, because the sidecar needs a certificate and no node answers.
     case needsNode
-    /// Asks the launcher to start the user-space stack, replacing a running one, because the sidecar may not execute programs.
-    /// The stack's end of its channel, and its log, are attached.
+    /// Asks the launcher to start the user-space stack, replacing a running one. The sidecar itself may not execute programs. The
+    /// stack's end of its channel, and its log, are attached.
     case startStack
     /// Asks the launcher to terminate the user-space stack unconditionally.
     case endStack
@@ -89,7 +91,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case startState
     /// Asks the launcher to terminate the state store's process unconditionally.
     case endState
-    /// Start the process that inspects HTTP requests, replacing a running one. Its channel and its log are attached.
+    /// Asks the launcher to start the process that inspects HTTP requests, replacing a running one. That process's end of its
+    /// channel, and its log, are attached.
     case startHTTP
     /// The workload was denied something that an entry in its configuration could allow. The text is for the user at the
     /// terminal, if there is one.
@@ -104,7 +107,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case goOn(UInt32)
     /// Passes or drops a packet that is held in the workload's network namespace (W).
     case verdict(UInt32, passes: Bool)
-    /// All callers have been notified that this instance is stopping.
+    /// The reply to `LauncherMessage.leave`: the workloads that call this instance have been notified that it is stopping.
     case left
     /// Requests the host socket for this `publish` entry, for a launch without a program.
     case openPort(Publication)
@@ -112,10 +115,11 @@ package enum SidecarMessage: Hashable, Sendable {
     case keepPorts([Publication])
     /// A client of `mesh forward` wasn't served.
     case clientRefused
-    /// A gateway has stopped accepting clients, and exits when its last client disconnects. The launcher should start its
-    /// successor alongside it.
+    /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects. The launcher should
+    /// start the next sidecar now, alongside this one.
     case handsOver
-    /// The sidecar is still delivering this many bytes after `finish`, and holds nothing that a successor needs. Sent every second.
+    /// After `finish`, the sidecar still has this many bytes to deliver, but holds nothing that a new launch would need. Sent
+    /// every second.
     case draining(bytes: UInt64)
     /// Some of the program's last bytes weren't delivered. The launcher prints the text.
     case undelivered(String)

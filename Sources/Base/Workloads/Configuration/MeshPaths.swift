@@ -24,10 +24,12 @@ package struct MeshPaths: Hashable, Sendable {
         domain = state
     }
 
+    /// Chooses a user's directories.
+    ///
     /// - Parameters:
     ///   - userID: the effective user id.
     ///   - home: the user's home directory, or nil if the user doesn't own one.
-    ///   - environment: looks up a variable; an empty value counts as absent.
+    ///   - environment: looks up a variable; a value that isn't an absolute path counts as absent.
     ///   - isUsable: returns whether a directory exists (or can be created in an existing parent), belongs to the user, and isn't
     ///     writable by others. Called for each candidate in order.
     package init(
@@ -49,8 +51,8 @@ package struct MeshPaths: Hashable, Sendable {
             variable("MESH_STATE_DIR")
             ?? (variable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
         var runtime = variable("MESH_RUNTIME_DIR")
-        // Once a runner has run, all of the user's mesh processes use its runtime directory, because managed workloads outlive
-        // the login session.
+        // If a runner has created its directory under `state`, use that runtime directory. Managed workloads outlive the login
+        // session and its XDG_RUNTIME_DIR.
         let lasting = state + "/run"
         if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
         if runtime == nil, let session = variable("XDG_RUNTIME_DIR"), isUsable(session) {
@@ -115,7 +117,7 @@ package struct MeshPaths: Hashable, Sendable {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
     package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
-    /// The root's private key file. Only a local domain has this file, so its presence marks the domain as local.
+    /// The private key file of the domain's first root. Only the host that created a local domain has this file.
     package var rootKeyFile: String { trustDirectory + "/root.key" }
     package var issuerDirectory: String { domain + "/issuer" }
     package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
@@ -183,7 +185,7 @@ extension MeshPaths {
     package static let systemDomain = "/var/lib/mesh/system"
 
     package static let adminSocketName = "admin.sock"
-    /// The name of a marker file that exists while the launch delivers the last bytes of its exited program.
+    /// The name of a marker file that exists while a sidecar delivers the last bytes of its exited program.
     package static let drainingName = "draining"
     package static let configurationName = "config"
     /// The name of the file with the launch's `LaunchFlags`, if it had any.

@@ -9,7 +9,8 @@ package struct NodeConfiguration: Hashable, Sendable {
     /// The `address:port` endpoints by which other nodes know this node. A seed with the same endpoint is skipped, so that all
     /// hosts may share one list of seeds.
     package var advertise: [String]
-    /// The `host:port` endpoints of the nodes that this node stays connected to.
+    /// The `host:port` endpoints of the nodes that this node dials. In a large domain, it does so only while it has few other
+    /// neighbours.
     package var seeds: [String]
     /// Additional ways to find the domain's hosts, as raw values of `Discovery`.
     package var discover: [String]
@@ -98,7 +99,7 @@ extension NodeConfiguration {
         return fields.item.encoded()
     }
 
-    /// Reads the canonical form; any failure names the field.
+    /// Decodes the canonical form.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(try CBOR(canonical: bytes), of: "node configuration")
         guard try fields.unsigned(Key.schema, "mesh") == NodeConfiguration.schema else {

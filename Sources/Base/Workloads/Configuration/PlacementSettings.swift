@@ -31,8 +31,8 @@ package struct PlacementSettings: Hashable, Sendable {
             self.isWanted = isWanted
         }
 
-        /// Returns whether a host whose label has the value `own` meets the condition. `hosts: [a, b]` is encoded as the single
-        /// condition `host=a/b`, which earlier releases can parse, but treat as met by no host.
+        /// Returns whether a host whose label has the value `own` meets the constraint. `hosts: [a, b]` is encoded as the single
+        /// constraint `host=a/b`, which either host meets. Earlier releases parse that constraint, but no host meets it there.
         package func isMet(by own: String?) -> Bool {
             let isAlternative: Bool =
                 label == "host" && value.split(separator: "/").contains { $0 == own ?? "" }
@@ -61,14 +61,14 @@ package struct PlacementSettings: Hashable, Sendable {
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [Site] = []
-    /// The time since which the workload has claimed each port and address, keyed by `Claim.key`.
+    /// The time at which the workload first claimed each of its published ports and site addresses, keyed by `Claim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
 }
 
 extension PlacementSettings {
-    /// Parses one value of `instances`: `3`, `each-host`, or a part of a range.
+    /// Parses one value of `instances`: `3`, `each-host`, or one setting of an autoscaling range, such as `min=2`.
     package mutating func readInstances(_ text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else {
@@ -184,8 +184,7 @@ extension PlacementSettings {
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
         if data != DataSettings() || updates { later.append(data.item) }
         if updates { later.append(update == Schedule() ? .null : update.item) }
-        // Encode the sites as a byte string, because the responses that contain these settings are already at the decoder's
-        // nesting limit.
+        // Nest the encoded sites in a byte string, because the messages that carry these settings already reach the CBOR depth limit.
         if !sites.isEmpty || !claims.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
         let times: [CBOR] = claims.sorted { $0.key < $1.key }.flatMap { [.unsigned($0), .unsigned($1)] }
         if !times.isEmpty { later.append(.bytes(CBOR.array(times).encoded())) }

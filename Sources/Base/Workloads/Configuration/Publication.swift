@@ -67,8 +67,8 @@ package struct Publication: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Whether the workload needs a port proxy, through which outside TCP clients arrive with their own addresses. UDP clients
-    /// never do.
+    /// Whether the workload needs a port proxy, which lets the program see outside TCP clients' own addresses. UDP doesn't use
+    /// the proxy.
     package var hasPortProxy: Bool {
         publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayAcceptIndex != nil
     }

@@ -91,7 +91,8 @@ package struct RecordSweep {
 
     package init(bounds: [String: RecordRetention] = [:]) { self.bounds = bounds }
 
-    /// Returns the series to remove. The newest are retained, within each workload's own limit and the host-wide limit.
+    /// Returns the instances whose records are to be removed. The newest records are retained, within each workload's own limit
+    /// and the host-wide limit.
     ///
     /// - Parameter now: seconds since 1970.
     package func seriesToRemove(_ all: [InstanceRecords], at now: Int64) -> [InstanceRecords] {
@@ -113,7 +114,8 @@ package struct RecordSweep {
                     && (own != nil || host + series.bytes <= Limits.recordHostBytesMaximum)
             guard isKept else {
                 over.append(series)
-                // Mark the workload's quota as used up, so that older, smaller series aren't retained after this one is removed.
+                // Mark the workload's quota as used up, so that an older instance's smaller records aren't retained after these
+                // are removed.
                 if bytes + series.bytes > bound.bytes { used[series.workload] = bound.bytes }
                 continue
             }

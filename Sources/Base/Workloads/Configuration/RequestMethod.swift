@@ -21,8 +21,8 @@ package enum RequestMethod {
 
     package static let bytesMaximum: Int = 32
 
-    /// Returns whether a byte may appear in a method name. Lowercase letters may not, because only some servers would treat `get`
-    /// as `GET`.
+    /// Returns whether a byte may appear in a method name. Lowercase letters are rejected, because servers disagree on whether
+    /// `get` means `GET`.
     package static func isMethodCharacter(_ byte: UInt8) -> Bool {
         (0x41...0x5A).contains(byte) || (0x30...0x39).contains(byte) || byte == UInt8(ascii: "-")
             || byte == UInt8(ascii: "_")

@@ -14,8 +14,8 @@ package struct RequestPath: Hashable, Sendable {
     private static let dot: UInt8 = UInt8(ascii: ".")
     private static let percent: UInt8 = UInt8(ascii: "%")
 
-    /// Parses a request target. Returns nil if a server could resolve it to a path that differs from both the raw and the
-    /// normalized form.
+    /// Parses a request target. Returns nil if the target is malformed, or if a server could resolve it to a path that differs
+    /// from both the raw and the normalized form.
     package init?(target: [UInt8]) {
         guard let path = Self.path(in: target) else { return nil }
         var raw: [UInt8] = []
@@ -55,8 +55,8 @@ package struct RequestPath: Hashable, Sendable {
     /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
     var lenientForm: [UInt8] { Self.makeLenient(normalized) }
 
-    /// All paths that some server could interpret this one as, in the lenient form of deny rules; nil if servers disagree on
-    /// where a parameter ends.
+    /// The paths that different servers could read this path as, each in the lenient form that deny rules compare. Nil if servers
+    /// disagree on where a `;parameter` ends.
     package var lenientInterpretations: [[UInt8]]? {
         guard !hasSeparatorInParameter else { return nil }
         guard raw != normalized else { return [lenientForm] }
@@ -129,7 +129,7 @@ package struct RequestPath: Hashable, Sendable {
     /// Returns whether a server may treat the byte as whitespace. That includes the Latin-1 bytes 0x85 and 0xA0, as in Python.
     private static func isWhitespace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == 0x85 || byte == 0xA0 }
 
-    /// Returns a request target's path, without the query, or the scheme and host of an absolute URL.
+    /// Returns a request target's path, without the query, or the scheme and host of an absolute URL. Returns nil for any other target.
     private static func path(in target: [UInt8]) -> ArraySlice<UInt8>? {
         let path: ArraySlice<UInt8> = target.prefix { $0 != UInt8(ascii: "?") }
         if path.first == slash { return path }

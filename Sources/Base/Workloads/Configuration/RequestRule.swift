@@ -53,7 +53,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 "can never match",
                 fix: "remove . and .. segments, #, control characters and invalid % escapes")
         }
-        // Reject wildcards in ambiguous paths. An escaped star, for example, would turn into a wildcard in the decoded form.
+        // Reject a wildcard segment in a path that servers interpret differently. An escaped star (%2A), for example, would
+        // become a second wildcard in the normalized form.
         guard
             !hasSegmentWildcard
                 || !path.hasAmbiguousSegments && PathPattern.haveEqualWildcardCount(path.raw, path.normalized)

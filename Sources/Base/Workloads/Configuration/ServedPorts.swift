@@ -31,7 +31,8 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [("balance", .text("connection"))] : []))
     }
 
-    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. A server's own name resolves to itself.
+    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. In a workload that serves, the name
+    /// resolves to the instance itself.
     package var callsOwnInstances: Bool {
         accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
     }

@@ -29,7 +29,7 @@ package struct ServicePort: Hashable, Sendable, Comparable, CustomStringConverti
         self.protocol = `protocol`
     }
 
-    /// The placeholder in `serves` for any port that the program listens on.
+    /// The entry of `serves` that stands for any port that the program listens on.
     package static let any = ServicePort(0, .tcp)
 
     package var description: String { self == .any ? "any" : "\(port)/\(`protocol`)" }
@@ -78,8 +78,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     package struct Call: Hashable, Sendable {
         package var target: WorkloadName
-        /// The callee's port; nil for any port that the callee permits. If it is set, the sidecar listens on it immediately, and
-        /// connections wait for the callee.
+        /// The callee's port; nil for any port that the callee permits. If a port is given, the sidecar listens on it from the
+        /// start, and connections wait until the callee is available.
         package var port: UInt16?
         package init(target: WorkloadName, port: UInt16?) {
             self.target = target
@@ -115,7 +115,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var datapath: Datapath
     package var network = NetworkSettings()
     package var consistency: Consistency
-    /// Whether the program has a state store of any kind at `state.mesh`. Channels need one, which defaults to `eventual`.
+    /// Whether the program has a state store at `state.mesh`. A workload with channels always has one, which is `eventual` by default.
     package var hasState: Bool { consistency != .none || hasChannels }
     package var state: State
     /// The host's Unix sockets that are exposed to the program, although they are hidden by default.
@@ -314,7 +314,7 @@ extension WorkloadConfiguration {
         return fields.item.encoded()
     }
 
-    /// Reads the canonical form; any failure names the field.
+    /// Decodes the canonical form.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         try self.init(canonical: bytes, withPeers: true)
     }

@@ -5,7 +5,7 @@ import Primitives
 package struct ImageDigests: Hashable, Sendable {
     /// The digests, keyed by the images' full names.
     private var digests: [String: String] = [:]
-    /// A digest without an image name, from the older format in which a workload had only one image.
+    /// A digest without an image name. This comes from the older format, in which a workload had only one image.
     private var only: String?
 
     package init() {}

@@ -94,7 +94,7 @@ package struct ImageName: Hashable, Sendable {
         repository.split(separator: "/").last.map(String.init) ?? repository
     }
 
-    /// Whether the registry is on this host's loopback interface, and so may use plain HTTP.
+    /// Whether the registry is `localhost`, or begins with `[::1]` or `127.`. Such a registry counts as local and may use plain HTTP.
     package var hasLocalRegistry: Bool {
         registry.hasPrefix("localhost:") || registry == "localhost" || registry.hasPrefix("[::1]")
             || registry.hasPrefix("127.")

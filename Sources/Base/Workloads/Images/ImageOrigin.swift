@@ -1,12 +1,12 @@
-// The multi-platform version that a deployment order's image belongs to. A host with another CPU architecture runs that version's
-// image for its own platform.
+// The multi-platform registry index that a deployment order's image came from. A host with another CPU architecture runs that
+// index's image for its own platform.
 
 import Primitives
 
 package struct ImageOrigin: Hashable, Sendable {
     /// The CPU architecture of the order's image, in image notation, such as `amd64`.
     package var architecture: String
-    /// The digest that the tag resolved to in its registry; empty for an image that was built or imported.
+    /// The digest of the index that the tag resolved to in its registry; empty for an image that was built or imported.
     package var index: String
     /// The architectures for which the registry has this version of the image.
     package var platforms: [String]

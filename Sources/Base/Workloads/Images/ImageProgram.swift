@@ -13,6 +13,8 @@ package struct ImageProgram: Hashable, Sendable {
 
     package static let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+    /// Combines the image's settings with the workload's.
+    ///
     /// - Parameters:
     ///   - command: the arguments from the command line, or else from the configuration.
     ///   - hostName: the host name that the program sees.

@@ -9,6 +9,8 @@ package struct ImageUser: Hashable, Sendable {
     package var groups: [UInt32]
     package var home: String
 
+    /// Resolves a user and an optional group.
+    ///
     /// - Parameters:
     ///   - text: `www-data`, `33`, `33:33` or `www-data:www-data`; empty for root.
     ///   - passwd: the contents of the image's /etc/passwd; empty if it has none.
@@ -50,7 +52,7 @@ package struct ImageUser: Hashable, Sendable {
         }.compactMap { UInt32($0[2]) }.filter { $0 != own }
     }
 
-    /// Splits a passwd or group file into lines of colon-separated fields, skipping lines with fewer than `fields` fields.
+    /// Splits a passwd or group file into lines of colon-separated fields, skipping comments and lines with fewer than `fields` fields.
     private static func entries(_ file: [UInt8], fields: Int) -> [[String]] {
         file.split(separator: UInt8(ascii: "\n")).compactMap { line in
             guard line.first != UInt8(ascii: "#") else { return nil }

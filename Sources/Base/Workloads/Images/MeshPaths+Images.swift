@@ -54,13 +54,14 @@ extension MeshPaths {
         "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }
 
-    /// The name prefix of a directory of changes whose instance has left this host.
+    /// The name prefix that marks a directory of image changes whose instance has left this host.
     package static let leftChangesPrefix = "left."
 
-    /// The hidden `mesh` subcommand that sets aside the volumes in the changes of instances that have left this host.
+    /// The hidden `mesh` subcommand that sets aside the image-declared volumes of instances that have left this host.
     package static let orphanedChangesSubcommand = "sweep-left-changes"
 
-    /// The hidden `mesh` subcommand that, before a shutdown, marks the workloads whose files outside volumes look like data.
+    /// The hidden `mesh` subcommand that runs before a shutdown, and marks workloads that seem to have written data outside their
+    /// volumes.
     package static let ownFilesSubcommand: String = "mark-own-files"
 
     /// Returns the marker file that makes the workload's first instance wait for this host's reboot instead of moving.
@@ -76,14 +77,15 @@ extension MeshPaths {
     /// The environment variable with a launch's instance number, set if a runner manages several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 
-    /// The environment variable with the host's name, set if each host runs one instance, so that numbers don't distinguish them.
+    /// The environment variable with the host's name. It is set if each host runs one instance, because those instances have the
+    /// same number.
     package static let instanceHostName = "MESH_INSTANCE_HOST"
 
     /// The environment variable with the digests of the images that a launch must run, if its deployment order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
-    /// The environment variable that forbids a launch to substitute another image of the same name. Deployment orders of earlier
-    /// releases allow that.
+    /// The environment variable that forbids a launch to run a different image of the same name than the order pins. Deployment
+    /// orders of earlier releases allow such a substitute.
     package static let exactImageName = "MESH_IMAGE_EXACT"
 
     /// The environment variable whose change resets an instance's files to those of its image.
@@ -108,7 +110,8 @@ extension MeshPaths {
     /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
     package func pauseMarkerFile(of launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
-    /// Returns the marker file that exists while a volume's directory holds frozen files rather than data (`GeneratedVolume`).
+    /// Returns the marker file that exists while a volume's directory holds a frozen copy of its files, which an earlier release
+    /// embedded in an order (see `GeneratedVolume`).
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
     package func frozenMarkerFile(of volume: String) -> String {

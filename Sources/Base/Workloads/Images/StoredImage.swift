@@ -1,5 +1,5 @@
-// An image's stored metadata: the digest under which its files are stored, and how its program starts. The terms are those of the
-// image's own configuration, which only `mesh image` reads.
+// An image's stored metadata: the digest under which its files are stored, and how its program starts. The fields are named after
+// those of the image's OCI configuration.
 
 import Primitives
 
@@ -29,8 +29,8 @@ package struct StoredImage: Hashable, Sendable {
     package var arrived: UInt64 = 0
     /// Whether all files belong to the user who fetched the image, since that user has no subordinate ids.
     package var hasOneOwner = false
-    /// The digest of the image's registry index, and the index's platforms (see `ImageOrigin`). Both are empty unless this
-    /// release has pulled the image from a registry.
+    /// The digest of the image's registry index, and the index's platforms (see `ImageOrigin`). Both are empty if the image
+    /// wasn't pulled from a registry, or was pulled by an earlier release.
     package var index = ""
     package var platforms: [String] = []
 

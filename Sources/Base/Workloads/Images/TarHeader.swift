@@ -65,6 +65,8 @@ package struct TarHeader {
         )
     }
 
+    /// Creates a header for writing.
+    ///
     /// - Parameter type: the tar type flag, such as `0` for a regular file.
     package init(type: Unicode.Scalar, name: [UInt8], size: Int) {
         block = [UInt8](repeating: 0, count: TarHeader.blockBytes)

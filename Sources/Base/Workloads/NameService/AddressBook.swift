@@ -12,7 +12,7 @@ package struct AddressBook: Sendable {
         package var description: String { (label.map { "instance \($0) of " } ?? "") + "\(workload)" }
     }
 
-    /// The number of salts that are tried. With hundreds of instances, all of them may cause collisions.
+    /// The number of salts to try. With hundreds of instances, every one of these salts may give an address collision.
     private static let saltsMaximum: UInt16 = 256
 
     private let domain: TrustDomainID
@@ -52,8 +52,8 @@ package struct AddressBook: Sendable {
         }
     }
 
-    /// Returns a salt that gives each instance a free address, if there is one. Prefers the `former` salt, because changing it
-    /// requires a restart.
+    /// Returns a salt that gives each instance a free address. Prefers the `former` salt, because changing it requires a restart.
+    /// If every salt collides, returns `former` or 0.
     package func salt(for spec: WorkloadSpec, after former: UInt16?) -> UInt16 {
         let own: UInt32 = VirtualAddresses.preferredAddress(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
@@ -67,7 +67,7 @@ package struct AddressBook: Sendable {
         return (0..<AddressBook.saltsMaximum).first(where: isFree) ?? former ?? 0
     }
 
-    /// The address collisions: each instance whose address also belongs to another workload or instance.
+    /// The address collisions: for each address with several owners that include an instance, that instance and another owner.
     package var collisions: [(instance: AddressOwner, other: AddressOwner)] {
         holders.filter { $0.value.count > 1 }.sorted { $0.key < $1.key }.compactMap { _, all in
             guard let index = all.lastIndex(where: { $0.label != nil }) else { return nil }

@@ -18,7 +18,8 @@ package struct HostsFile: Sendable {
         } != nil
     }
 
-    /// Returns the first name on the address's first line, as gethostbyaddr(3) does.
+    /// Returns the first name on the address's first line, as gethostbyaddr(3) does. Returns nil if there is no such line or the
+    /// name is invalid.
     package func name(of address: IPAddress) -> String? {
         let entry: [ArraySlice<UInt8>]? = firstEntry { words in
             // Skip 0.x addresses without parsing them, because blocklists have very many lines for 0.0.0.0.

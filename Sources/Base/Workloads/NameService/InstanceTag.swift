@@ -5,7 +5,7 @@ import Primitives
 
 /// Identifies one instance for addressing. Every sidecar hashes the tag with the workload's name, and so computes the same address.
 package struct InstanceTag: Hashable, Comparable, Sendable {
-    /// The instance's 1-based slot number, or its host's name. An instance that replaces it has the same label.
+    /// The instance's 1-based slot number, or its host's name. A replacement for the instance has the same label.
     package let label: String
     /// The salt of the address hash, which `mesh apply` chooses so that addresses don't collide.
     package let salt: UInt16
@@ -38,7 +38,8 @@ package struct InstanceAddressInfo: Hashable, Sendable {
     package static let anyName = "*"
     package static let listNamesMaximum = 16
     package static let variableName = "MESH_INSTANCE_ADDRESS"
-    /// The name of the file in the instance's directory. Launchers of earlier releases don't write it, and use the workload's address.
+    /// The name of the file in the instance's directory that holds this information. Launchers of earlier releases don't write
+    /// the file, and their instances use the workload's address.
     package static let fileName = "address"
 
     package init(_ tag: InstanceTag, listNames: [String] = []) {

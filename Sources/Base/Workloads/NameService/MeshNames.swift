@@ -87,7 +87,7 @@ package enum MeshNames {
             whole.hasPrefix(namespace + "-") ? [String(whole.dropFirst(namespace.count + 1))] : []
         return ([whole] + short).flatMap { text in
             text.indices.reversed().filter { text[$0] == "-" }.compactMap { dash in
-                // Skip repeated dashes, because a hostname uses two if a single dash would shadow another workload's name.
+                // Skip repeated dashes. An instance's hostname has two dashes if the name with one dash belongs to another workload.
                 let label = String(text[dash...].drop { $0 == "-" })
                 guard InstanceTag.isLabel(label),
                     let workload = try? WorkloadName(namespace: namespace, name: String(text[..<dash]))

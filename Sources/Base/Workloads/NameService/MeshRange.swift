@@ -15,7 +15,8 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     package static let mask: UInt32 = 0xFFFE_0000
     /// 198.18.0.0/15, which is reserved for benchmarks (RFC 2544), and is the only range that earlier releases use.
     package static let original = MeshRange(containing: 0xC612_0000)
-    /// 10.198.0.0/15. All hosts try this range first, so that addresses that programs exchange are valid for both.
+    /// 10.198.0.0/15. All hosts try this range first, so that an address that one program sends to another usually means the same
+    /// to both.
     package static let usual = MeshRange(containing: 0x0AC6_0000)
 
     package init(containing address: UInt32) { first = address & MeshRange.mask }
@@ -80,8 +81,8 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
 /// The address ranges of one launch, which its launcher writes to the instance's directory.
 package struct LaunchRanges: Hashable, Sendable {
     package var own: MeshRange
-    /// A second range whose addresses also reach peers on `veth`, because a peer that uses that range may pass such addresses to
-    /// others.
+    /// A second range whose addresses also reach peers with the `veth` datapath. A peer that uses that range may send such
+    /// addresses to this workload's program.
     package var alias: MeshRange?
 
     package static let fileName = "ranges"
@@ -102,8 +103,8 @@ package struct LaunchRanges: Hashable, Sendable {
         self.init(ranges.first ?? .original, alias: ranges.dropFirst().first)
     }
 
-    /// Returns whether an address belongs to the mesh. The original range always does, because it holds the substitute addresses
-    /// of outside clients.
+    /// Returns whether an IPv4 address belongs to the mesh. The original range always counts, because the addresses that stand in
+    /// for outside clients are in it.
     package func contains(_ address: IPAddress) -> Bool {
         guard let number = address.v4 else { return false }
         let range: MeshRange = MeshRange(containing: number)

@@ -10,7 +10,7 @@ package struct NameQuestion: Hashable, Sendable {
     package var name: String
     /// The numeric DNS query type.
     package var type: UInt16
-    /// Whether this AAAA query accompanies an A query for the same name, so that the program accepts either address family.
+    /// Whether this AAAA query accompanies an A query for the same name, which shows that the program accepts either address family.
     package var isPaired: Bool
 
     package init(kind: Kind, name: String, type: UInt16 = 0, isPaired: Bool = false) {

@@ -27,7 +27,7 @@ package struct VirtualAddresses: Sendable {
     /// The offset from an address in the range's lower /16 to its counterpart in the upper /16.
     static let localOffset: UInt32 = 0x0001_0000
 
-    /// The placeholder name of the table entry for the other instances of this sidecar's own workload.
+    /// The dummy workload name under which the table stores the address for the other instances of this sidecar's own workload.
     private static let siblings = try! WorkloadName(namespace: "mesh", name: "own-instances")
 
     package let domain: TrustDomainID
@@ -92,7 +92,8 @@ package struct VirtualAddresses: Sendable {
         assign(peer == own ? VirtualAddresses.siblings : peer)
     }
 
-    /// Returns the address for the instances of `workload` that have this version, assigning one if needed.
+    /// Returns the address for the instances of `workload` that have this version, assigning one if needed. Returns nil if every
+    /// address is taken.
     package mutating func assign(
         _ workload: WorkloadName, version: VersionPrefix
     ) -> (address: UInt32, isNew: Bool)? {
@@ -179,8 +180,8 @@ package struct VirtualAddresses: Sendable {
         return IPAddress(high: prefix(of: domain) | half, low: UInt64(address & 0xFFFF))
     }
 
-    /// Returns the IPv4 counterpart of one of this domain's IPv6 addresses. An IPv4 address is returned unchanged, except that
-    /// one in the alias range is mapped to `range`.
+    /// Returns the IPv4 counterpart of one of this domain's IPv6 addresses, or nil for any other IPv6 address. An IPv4 address is
+    /// returned unchanged, except that one in the alias range is mapped to `range`.
     package func v4(of address: IPAddress) -> UInt32? {
         if let number = address.v4 {
             return MeshRange(containing: number) == alias ? range.counterpart(of: number) : number
