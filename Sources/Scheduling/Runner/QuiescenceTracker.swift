@@ -24,8 +24,8 @@ final class QuiescenceTracker {
     /// The wall clock minus the monotonic clock, in milliseconds.
     private var clockLead: Int64 = 0
     private var comparesAt = MonotonicTime(nanoseconds: 0)
-    /// Reports changes of the watched files; created on first becoming quiescent. If the kernel can't report changes, the files
-    /// are compared at each heartbeat.
+    /// The notifier for changes of the watched files, created when the runner first becomes idle. If the kernel can't report
+    /// changes, the files are compared about once per heartbeat.
     private var signal: ChangeSignal?
     /// Whether `stamps` are valid until the next change notification.
     private var areStampsCurrent = false
@@ -120,6 +120,6 @@ final class QuiescenceTracker {
 }
 
 extension Limits {
-    /// How long after a change every heartbeat triggers a reconcile pass.
+    /// How long nothing must change before the runner counts as idle, and skips reconcile passes for heartbeats.
     static let quiescenceDelay = MonotonicTime.Duration.seconds(10)
 }

@@ -32,7 +32,7 @@ package final class Runner {
     /// The placer for the domain's orders, or nil if this host isn't in a domain.
     var placing: PlacementContext?
 
-    // Components own their state and have no reference to the runner.
+    // The components below own their state, and hold no reference to the runner.
     let poller: EventPoller
     let instances: InstanceLocator
     let dismissal: DismissalWatch
@@ -59,11 +59,13 @@ package final class Runner {
     var history: HistoryRecorder { monitor.history }
 
     private var shouldExit = false
-    /// When an idle runner exits; nil while it manages a workload or serves a client.
+    /// When the idle runner exits; nil while it has work, such as a workload, a client or alert receivers.
     private var idleUntil: MonotonicTime?
     /// When to return unused memory to the system; nil if that was already done.
     private var trimMemoryAt: MonotonicTime?
 
+    /// Creates a runner.
+    ///
     /// - Parameters:
     ///   - listener: the control socket.
     ///   - signals: a signalfd for the signals that the runner handles.
@@ -101,7 +103,8 @@ package final class Runner {
 
     // MARK: Event loop
 
-    /// Runs until no workload is managed or the runner is asked to exit. Programs keep running.
+    /// Runs the event loop until the runner is idle, is asked to exit, is replaced by another runner, or has finished a host
+    /// shutdown. Except in a shutdown, programs keep running.
     package func run() {
         adoptRunningInstances()
         carriedVolumes.load(supervisor)
@@ -117,7 +120,7 @@ package final class Runner {
         }
     }
 
-    /// Sends the heartbeat and returns true if there is nothing else to do.
+    /// If no reconcile pass is needed, sends the heartbeat if it is due and returns true. Otherwise does nothing and returns false.
     private func sendHeartbeatIfIdle(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
         guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
         monitor.alerts.detectSuspension(at: now)

@@ -1,4 +1,5 @@
-// The runner's operations that a simulator can't intercept as system calls, because fork(2) returns twice and execve(2) doesn't return.
+// Abstracts the runner's operations that a simulator can't intercept as system calls: fork(2) returns twice, and execve(2)
+// doesn't return.
 
 import CLinuxShims
 import Glibc

@@ -40,8 +40,8 @@ package enum RunnerProgram {
         do throws(RunnerFailure) {
             try makePrivateDirectory(paths.state)
             try makePrivateDirectory(paths.runtime)
-            // Resolve the session's paths first, because once the runner's directory exists, all of this user's processes resolve
-            // to the runner's runtime directory.
+            // Resolve the login session's paths first. Once the runner's directory exists, every process of this user resolves to
+            // the runner's runtime directory instead.
             let session = MeshPaths.fromEnvironment(isUsable: { Directory.isPrivate($0) })
             try makePrivateDirectory(paths.runnerDirectory)
             guard let lock = try acquireLock(paths) else {
@@ -84,8 +84,8 @@ package enum RunnerProgram {
         return Runner(files: files, launch: launch, listener: listener, signals: signals, log: log)
     }
 
-    /// Takes the runner's lock, or returns nil if another runner is serving. The lock is held until this process exits, and
-    /// briefly by launchers that are being started.
+    /// Takes the runner's lock, waiting up to ten seconds. Returns nil if another runner is serving. The lock is held until this
+    /// process exits, and briefly by launchers that are being started.
     package static func acquireLock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw RunnerFailure("cannot create \(paths.runnerLock)", code: errno) }

@@ -1,4 +1,4 @@
-// Compiles a config file to a `WorkloadConfiguration`, or reports all its errors.
+// Compiles a config file to a `WorkloadConfiguration`, or reports its first 20 errors.
 
 import Applications
 import HostSupport
@@ -109,7 +109,7 @@ package struct ConfigurationCompiler {
                 try ConfigurationGrammar.workload(namespace: own, name: name)
             }
         }
-        // A placeholder name lets the other keys be checked in the same run.
+        // If the name is invalid, continue with a placeholder, so that errors in the other keys are reported too.
         guard let stand = workload ?? (try? WorkloadName(namespace: "default", name: "unnamed")) else {
             return nil
         }
@@ -313,7 +313,7 @@ extension ConfigurationCompiler {
     /// Returns the entries of a list. A single value without brackets is treated as a list of one.
     private mutating func items(_ value: YAMLValue, _ key: ConfigurationKey) -> [YAMLValue] {
         if case .list(let items) = value.content { return items }
-        // Ports and names contain no spaces, so a space means several entries on one line.
+        // Ports and names contain no spaces, so a value with spaces is probably several entries without list brackets.
         if let text = value.text, !value.isNull {
             let words = text.split { $0 == " " || $0 == "," }
             guard text.contains(" "), words.count > 1 else { return [value] }

@@ -107,7 +107,7 @@ extension ConfigurationCompiler {
         var fields: [(key: String, text: String)] = []
         for (name, value) in pairs {
             let key = try text(name, "site")
-            // An empty list is passed on as a value and so rejected, because `from: []` must not admit everybody.
+            // Keep an empty list as a value, so that it is rejected. If it were dropped, `from: []` would admit everybody.
             let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
             for item in items { fields.append((key, try text(item, key))) }
         }
@@ -237,7 +237,7 @@ extension YAMLValue {
         return Spelling.nearest(to: name, among: ["from", "ports"]) == nil
     }
 
-    /// The name and the port of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil if the mapping has other entries.
+    /// The name and value of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil for any other value.
     fileprivate var nameAndValue: (String, String)? {
         guard case .mapping(let pairs) = content else { return nil }
         let texts = pairs.compactMap { pair in

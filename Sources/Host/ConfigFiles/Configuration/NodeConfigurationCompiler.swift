@@ -1,4 +1,4 @@
-// Compiles a node's config file to a `NodeConfiguration`, or reports all its errors.
+// Compiles a node's config file to a `NodeConfiguration`, or reports up to 20 errors.
 
 import HostSupport
 import Identity

@@ -21,7 +21,7 @@ enum ShellSyntaxDetector {
             }
             guard let first = name.first, !first.isNumber else { continue }
             if isBraced, let end = part.firstIndex(of: "}") { return "$\(part[...end])" }
-            // A lowercase name is more likely a variable of the program's own language.
+            // Ignore an unbraced name with lowercase letters, which is more likely a variable of the program's own language.
             if !isBraced, name.allSatisfy({ !$0.isLowercase }) { return "$\(name)" }
         }
         return nil

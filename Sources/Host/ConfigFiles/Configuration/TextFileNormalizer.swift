@@ -36,7 +36,7 @@ package enum TextFileNormalizer {
         return utf8.starts(with: mark) ? Array(utf8.dropFirst(mark.count)) : utf8
     }
 
-    /// Decodes a line-oriented file, and normalizes all line endings to `\n`. Only its comments may contain bytes of another encoding.
+    /// Decodes a line-oriented file, and normalizes all line endings to `\n`. Invalid UTF-8 is tolerated only in `#` comments.
     package static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
         guard bytes.count <= limit else {
             throw ConfigurationProblem(
@@ -86,7 +86,7 @@ package enum TextFileNormalizer {
         return nil
     }
 
-    /// Compiles a file's bytes, and retries with plain spaces if that fails.
+    /// Runs `body` on a file's bytes. If that fails and the file has non-ASCII spaces next to YAML syntax, retries with plain spaces.
     package static func compile<Compiled>(
         _ bytes: [UInt8], _ body: ([UInt8]) throws(ConfigurationFailure) -> Compiled
     ) throws(ConfigurationFailure) -> Compiled {
@@ -98,7 +98,8 @@ package enum TextFileNormalizer {
         }
     }
 
-    /// Replaces unusual spaces between syntax elements by plain ones; nil if the text has none.
+    /// Replaces non-ASCII spaces next to YAML syntax with plain spaces, and removes zero-width ones. Returns nil if nothing
+    /// changes or the text can't be decoded.
     package static func withPlainSpaces(_ bytes: [UInt8]) -> [UInt8]? {
         guard let utf8 = try? utf8(bytes), let text = String(validating: utf8, as: UTF8.self) else {
             return nil
@@ -125,7 +126,8 @@ package enum TextFileNormalizer {
         }
     }
 
-    /// Describes a character that a web page or a word processor has put in place of a plain one.
+    /// Describes a non-ASCII space or a leading typographic quote in `text`, as word processors and web pages insert. Returns nil
+    /// if there is neither.
     static func unusualCharacter(in text: String) -> String? {
         if text.unicodeScalars.contains(where: isNonASCIISpace) { return "a non-ASCII space" }
         let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"

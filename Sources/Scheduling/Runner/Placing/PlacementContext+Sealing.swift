@@ -13,7 +13,8 @@ struct SealingState {
     var sealing = OrderSealing(seed: Sealer.random())
     /// When keys, trust and the hosts of earlier releases are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
-    /// The workloads that each host was invited to run, as far as is known. Only leases need this.
+    /// The workload name patterns that each host was invited to run, as far as is known. Used to find the hosts that can only be
+    /// lease witnesses.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
     fileprivate var keys: [String: ReaderKey] = [:]
@@ -43,8 +44,8 @@ extension PlacementContext {
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
         guard mayRead(name) else { return bytes }
-        // Prefer a complete order that this host already has to its outline (the order without its encrypted part), because any
-        // host can strip that part.
+        // If this host already has the complete order, use that instead of the redacted one. Any host can strip an order's
+        // encrypted part.
         let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.bytes).first {
             let known = PlacementOrder(accepted: $0)
             return known?.issuedAt == new.issuedAt && known?.spec?.isOutline == false
@@ -91,7 +92,8 @@ extension PlacementContext {
             for (key, value) in seals.sealing.takeUnpublishedRecords() { store?.write(key, value) }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
-                // Resend the status only if it has encrypted parts, or each joining host would make all others resend theirs.
+                // Resend the status only if it has encrypted parts. Otherwise, every host would resend its status each time a
+                // host joins.
                 if sealedStatus != placer.hostStatus.encoded() { placer.repeatStatus() }
                 isOutdated = true
             }
@@ -152,6 +154,6 @@ extension Sealer {
 }
 
 extension Limits {
-    /// How long after joining `mesh` waits for the orders that the host is allowed to decrypt.
+    /// How long a newly synced host withholds its host list from `mesh` while it waits for orders to be encrypted for it.
     static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

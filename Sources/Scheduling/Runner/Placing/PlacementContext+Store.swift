@@ -19,8 +19,8 @@ import Workloads
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
-    /// The key of a message that names this host and the recipients of the next message (`MessageRoutes`). A relay that supports
-    /// routes announces that by sending this key.
+    /// The key of a message that names this host and the recipients of the next message; see `MessageRoutes`. A `StoreRelay`
+    /// announces its support for routes by sending this key.
     static let routeKey = "route"
 
     /// The tag of a message that notifies a host of the start time of its latest known runner process.
@@ -43,7 +43,7 @@ struct SharedStore {
     fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
-    /// Keys of this host's orders that the initial read hasn't returned yet.
+    /// The keys of this host's orders that the initial read of the store hasn't returned yet.
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
@@ -191,8 +191,8 @@ extension PlacementContext {
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
-    /// Handles a report that a later runner of this host is known. A report that names the current runner is ignored, because it
-    /// answers a late heartbeat of the previous one.
+    /// Handles another host's report that it knows a later start time of this host's runner, and advances the start time past it.
+    /// A report of the current start time is ignored, because it answers a late heartbeat of the previous runner.
     private func receive(laterRun fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
@@ -234,8 +234,8 @@ extension PlacementContext {
         guard nextPublishAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
         store?.nextPublishAt = now + placer.minimumStatusInterval
-        // The status precedes the order, so that other hosts know which host already runs it or has a
-        // reservation.
+        // Queue the status before any order. Hosts that receive the order then already know which host runs or has reserved its
+        // instances.
         let (key, status) = (SharedStore.statusPrefix + host, sealedStatus)
         store?.updates.removeAll { $0.key == key }
         store?.updates.insert((key, status), at: 0)
@@ -246,6 +246,6 @@ extension Limits {
     static let waitingMessagesMaximum = 64
     /// How long the runner waits for its store relay to read updates that exceed the socket's buffer.
     static let relayWaitMilliseconds = 3_000
-    /// How long a new replica has to find its peers before its content is trusted.
+    /// How long a newly started store replica gets to find its peers before its content is treated as complete.
     static let meetingDuration = MonotonicTime.Duration.seconds(1)
 }

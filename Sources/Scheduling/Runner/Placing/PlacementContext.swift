@@ -2,9 +2,8 @@
 //
 // Theory of operation
 //
-//   Every runner has a placer for its local orders, which acts as a domain of one host. A member of a domain
-//   has a second placer for the domain's signed orders (Placing+Store). In both, HostPlacer decides and the
-//   runner executes.
+//   Every runner has a placer for its local orders, which acts as a domain of one host. A member of a domain has a second placer
+//   for the domain's signed orders (PlacementContext+Store.swift). In both, `HostPlacer` decides and the runner executes.
 //
 //   All orders are stored on this host's disk and loaded at startup, so an empty or lost store loses none.
 
@@ -54,9 +53,9 @@ final class PlacementContext {
     /// Workloads with local orders, which this host therefore doesn't run for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
-    /// Whether the host reports itself as drained, regardless of its configured duty.
+    /// Whether the host is shutting down, and so reports itself as drained regardless of its configured scheduling status.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// When this host stops claiming the instances that it ran before a reboot. See `StrandedChanges.claimReturningWorkloads`.
+    /// When this host stops reserving the workloads that it ran before a reboot; see `StrandedChanges.claimReturningWorkloads`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input has changed since the last decision.
@@ -109,7 +108,7 @@ final class PlacementContext {
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
-            // Reservations only serve to choose between hosts, so a standalone host accepts everything.
+            // Resource reservations only serve to choose between hosts, so local orders get unlimited capacity.
             facts.capacity.memory = .max
             facts.capacity.processors = .max
         }

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Starts and manages the workload that holds the domain's store.
+    /// Joins the domain's scheduling: starts the workload that holds the domain's store, and creates the domain's placer.
     func joinDomain() throws(RunnerFailure) {
         try requireHostNotDismissed()
         let domain = try PlacementContext(domain: files.paths, log: log)

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Runs the placers and the supervisor until neither has anything left to do.
+    /// Runs the placers and the supervisor until neither has anything left to do, for at most four rounds.
     func converge() {
         checkDismissal(isUrgent: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
@@ -149,7 +149,7 @@ extension Runner {
         guard placing.works[slot.workload]?.version == placement.version,
             case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
-            // The other placer's instance with this name has to exit first.
+            // If the other scope (local or domain) has an instance in this slot, that instance must exit first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
@@ -219,14 +219,14 @@ extension Runner {
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         stop(entry, isStop: isStop, at: now)
-        // Predecessors and overlapping scheduled runs stop with the last regular instance.
+        // When the last regular instance stops, also stop old versions that are being replaced, and overlapping scheduled runs.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtraInstance) else { return }
         for entry in entries { stop(entry, isStop: false, at: now) }
     }
 
     func stop(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
-        // If the runner exits before the program, the next runner finishes the stop.
+        // Save the stop first, so that the next runner finishes it if this one exits before the program does.
         try? files.forInstance(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
         execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.stopAndRemove(entry.slot, at: now))
     }
@@ -273,8 +273,7 @@ extension Runner {
 }
 
 extension InstanceSupervisor.Kept {
-    /// Returns whether the instance's version matches the restart counter `turn`, which means that no `mesh restart` has happened
-    /// since.
+    /// Returns whether the instance runs with the order's restart counter `turn`, which means that no restart has been requested since.
     fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
         spec.version(turn: turn) == placement.version
     }

@@ -73,7 +73,7 @@ extension Runner {
         placing.publishRuns()
     }
 
-    /// Persists and publishes the run's record before the program starts.
+    /// For a job that must run at most once, saves and publishes that the run has begun. Call this before the program starts.
     func recordRunStart(of entry: InstanceSupervisor.Kept) {
         guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtraInstance else {
             return
@@ -82,8 +82,8 @@ extension Runner {
         placing.publishRuns()
     }
 
-    /// Reopens a run that an order interrupted or that never started. Must run before the supervisor is
-    /// notified.
+    /// Marks a job's run as open again if an order interrupted it or its program never started. Must run before the supervisor
+    /// records the exit.
     func recordRunExit(_ end: ProcessEnd, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always

@@ -3,8 +3,9 @@
 import Identity
 import Primitives
 
-/// Without that status the other hosts treat the shutdown as a failure, and replace instances that should wait for the reboot.
-/// Statuses aren't acknowledged, so two heartbeats that arrive after the write serve as evidence of a working connection.
+/// Delays a shutdown until the other hosts have probably received the status that announces it. Without that status they treat
+/// the shutdown as a failure, and replace instances that should wait for the reboot. Statuses aren't acknowledged, so two
+/// heartbeats that arrive after the write serve as evidence of a working connection.
 struct ShutdownAnnouncement {
     let deadline: MonotonicTime
     private var writtenAt: MonotonicTime?

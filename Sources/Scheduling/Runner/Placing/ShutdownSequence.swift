@@ -1,6 +1,6 @@
-// On an orderly shutdown a host first hands its workloads over, as with `mesh hosts drain`, until it is back.
-// Workloads that only this host can run are stopped, and their copies are updated a last time. A single
-// instance whose container files look like data isn't handed over, and restarts here after the reboot.
+// On an orderly shutdown, a host first hands its workloads over, as with `mesh hosts drain`. Workloads that only this host can
+// run are stopped, and their volume copies are updated a last time. A single instance that appears to keep data in its
+// container's files isn't handed over, and restarts here after the reboot.
 
 import Glibc
 import Identity
@@ -150,7 +150,8 @@ final class ShutdownSequence {
             lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
-    /// Returns whether the handover is over, because no other host will accept any remaining instance or the deadline has passed.
+    /// Returns whether the handover is over: no remaining instance can move to another host, the deadline has passed, or this
+    /// host isn't in sync with a domain.
     private func isHandedOver(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
             return true

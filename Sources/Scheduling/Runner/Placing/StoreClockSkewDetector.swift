@@ -15,13 +15,13 @@ import SystemIO
 import Workloads
 
 struct StoreClockSkewDetector {
-    /// How far `latest` may be ahead of the clock. Replicas tolerate five minutes; the difference allows for the age of `latest`
-    /// and for this host's clock being ahead.
+    /// How far `latest` may be ahead of the clock, in seconds. This is less than the five minutes that replicas tolerate, because
+    /// `latest` may be a minute old and this host's clock may still be ahead.
     private static let leadSeconds: Int64 = 180
     private static let noteIntervalSeconds: Int64 = 60
 
     private let path: String
-    /// The latest time at which the replica was started or written to, in seconds since 1970.
+    /// The latest time at which the replica was started or written to, in seconds since 1970. Updated at most once a minute.
     private var latest: Int64
     /// Whether the replica's data is deleted before its next start.
     var startsEmpty = false

@@ -49,7 +49,8 @@ final class StoreConnection {
         }
     }
 
-    /// Returns true if the caller has to restart the replica, which then starts empty (see `StoreClockSkewDetector`).
+    /// Schedules the store replica's data for deletion if it was written with a clock that was ahead; see
+    /// `StoreClockSkewDetector`. Returns true if the replica must now be restarted.
     func resetStoreIfAhead(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
         guard !storeClock.startsEmpty, storeClock.isAhead(of: WallTime.current()),
             let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval

@@ -29,7 +29,7 @@ struct StoreRelay {
     private var messages = RedisReplies()
     private var incoming: [UInt8] = []
     private var expected: [ExpectedReply] = []
-    /// The keys that are being read, and whether each has changed again since. One further read then covers all of its changes.
+    /// The keys that are being read. The value is true if the key has changed again meanwhile, and so must be read once more.
     private var reads: [[UInt8]: Bool] = [:]
     /// The buffered output of one loop iteration, which is sent in a single write to each side.
     private var toRunner: [UInt8] = []
@@ -164,7 +164,7 @@ struct StoreRelay {
 
 /// Connections of mesh's own programs to services of the mesh.
 enum ServiceCall {
-    /// Returns the socket, or -1 with errno set.
+    /// Connects to a service by name over TCP. Returns the socket, or -1 with errno set.
     static func connect(_ name: String, port: UInt16) -> Int32 {
         guard let address = try? ResolvedAddress.all(of: name, port: port, family: AF_INET).first else {
             errno = EHOSTUNREACH

@@ -26,7 +26,7 @@ struct UsageAverager {
 
     mutating func retainSamples(only slots: Set<Slot>) { series = series.filter { slots.contains($0.key) } }
 
-    /// The usage of the instances that have been sampled for long enough.
+    /// The average CPU usage and the latest memory usage of each instance that has at least two samples.
     var usages: [Slot: InstanceScaler.Usage] {
         series.compactMapValues { known in
             guard let first = known.samples.first, let last = known.samples.last, first.time < last.time

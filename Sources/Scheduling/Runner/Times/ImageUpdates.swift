@@ -35,8 +35,8 @@ final class ImageUpdates {
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
         timetable.setSchedule(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
-        // Kill an update whose workloads were all stopped or removed, because an unresponsive registry would keep it, and so the
-        // runner, alive for minutes.
+        // Kill an update if all its workloads were stopped or removed. An unresponsive registry would otherwise keep the update
+        // and the runner alive for minutes.
         guard order == nil, let (process, names) = running else { return }
         running?.names.removeAll { $0 == name }
         if names == [name] { kill(-process, SIGKILL) }

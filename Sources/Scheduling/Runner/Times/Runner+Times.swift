@@ -15,14 +15,14 @@ extension Runner {
         let schedule = spec.withProgramTimeZone(spec.schedule)
         let now = WallTime.current()
         let isNew = timetable.setSchedule(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
-        // Storing the time lets the next runner catch up on missed runs.
+        // Store the start time of a new schedule, so that the next runner can catch up on missed runs.
         guard isNew, last == nil else { return }
         for entry in supervisor.instances(of: spec.workload) {
             files.forInstance(entry.slot.number).saveScheduleTime(now, of: spec.workload)
         }
     }
 
-    /// Starts the workloads whose time has come.
+    /// Starts the scheduled workloads that are due.
     func startScheduled() {
         let now = WallTime.current()
         guard timetable.next != nil else { return }
@@ -56,7 +56,8 @@ extension Runner {
         }
     }
 
-    /// Returns a workload's autoscaled instance count and the reason for it, for display.
+    /// Returns a workload's autoscaled instance count and the reason for it, for display. Empty except for instance 0 of an
+    /// autoscaled workload.
     private func scaleDescription(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
         return (entry.isPlaced ? placing : own)?.placer.scalingDescription(of: entry.workload) ?? ""
