@@ -14,8 +14,8 @@ package enum Sidecar {
     /// The SEQPACKET socket to the launcher.
     static let launcherSocket: Int32 = 3
 
-    /// Runs the sidecar until the launcher reports that the workload has exited, or exits itself. The calling thread becomes the
-    /// event loop.
+    /// Runs the sidecar until the workload or the launcher has exited. The calling thread becomes the event loop. With a
+    /// subcommand, runs one of the sidecar's child processes instead.
     package static func run() {
         let arguments = CommandLine.arguments.dropFirst()
         if arguments.first == UserSpaceStackProcess.subcommand {
@@ -28,7 +28,8 @@ package enum Sidecar {
         mesh_tune_allocator()
         mesh_set_dumpable(0)
         signal(SIGPIPE, SIG_IGN)
-        // Ignore the SIGTERM sent when the launcher dies. Its socket closes too, which triggers an orderly shutdown.
+        // Ignore the SIGTERM that arrives when the launcher dies. The launcher's socket closes too, and that triggers an orderly
+        // shutdown.
         signal(SIGTERM, SIG_IGN)
         let descriptors = raiseDescriptorLimit()
         growDescriptorTable()
@@ -38,7 +39,7 @@ package enum Sidecar {
             do throws(SystemError) { events = try SocketEvents(eventLoop: loop) } catch {
                 failLaunch("cannot poll the workload's sockets: \(error)")
             }
-            // Only now wait for the launcher's first message, because its planning takes about as long as the setup above.
+            // Wait for the launcher's first message as late as possible, so that the setup above overlaps with the launcher's planning.
             let driver = makeDriver(on: loop)
             driver.counters.descriptorsMaximum = descriptors
             driver.counters.confinementFailures = failures.count

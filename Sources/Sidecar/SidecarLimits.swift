@@ -16,8 +16,8 @@ extension Limits {
     static let answeringPortsMaximum = 16
     /// The maximum number of the workload's listening sockets that are examined.
     static let listenersMaximum = 1_024
-    /// The maximum number of distinct pending DNS queries. Each host lookup serves at most three, so there is always room for
-    /// mesh names.
+    /// The maximum number of distinct pending DNS queries. At most three queries wait for each lookup by the host's resolver, so
+    /// there is always room for queries about mesh names.
     package static let nameQueriesMaximum = 4096
     /// The maximum number of clients waiting for DNS answers. `nameConnectionsMaximum` limits their TCP connections.
     package static let nameAskersMaximum = 16_384
@@ -28,7 +28,7 @@ extension Limits {
     package static let recordFileBytesMaximum = 16 << 20
     /// The maximum number of peer sessions per sidecar, including unauthenticated ones.
     package static let linksMaximum = 1024
-    /// The minimum interval between log messages about callers' failed handshakes.
+    /// The minimum interval between log messages about peers' failed handshakes.
     static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)
     /// The size limit when the sidecar reads small files, such as its own saved state.
     package static let smallFileBytesMaximum = 16 << 20

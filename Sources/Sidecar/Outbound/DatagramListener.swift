@@ -16,21 +16,21 @@ final class DatagramListener: ChannelInboundHandler {
 
     let endpoint: Endpoint
     private unowned let owner: any DatagramOwner
-    /// Writes replies through the TAP device with `slirp`, where there is no socket; otherwise nil.
+    /// Writes replies through the user-space network stack if this listener has no socket; otherwise nil.
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundAssociation] = [:]
-    /// The associations that were open when the endpoint was withdrawn. They can now only receive replies.
+    /// The associations that were open when the callee stopped serving this endpoint. They can now only receive replies.
     private var draining: Set<FlowHandle> = []
     /// The sources whose association was just denied, each with the time until which its datagrams are dropped.
     private var silenced: [Endpoint: MonotonicTime] = [:]
     private var isClosed = false
-    /// Guest associations: those opened to another port of this callee, which then replied from this one. Their datagrams use
-    /// their existing streams.
+    /// The associations that were opened to another port of this callee, and then got a reply from this port. The workload's
+    /// datagrams to this port use their existing streams.
     private var guests: [Endpoint: OutboundAssociation] = [:]
     /// Whether the callee serves this port. If false, only the associations in `guests` may send here.
     var isServed = true
-    /// The replies to guest associations that arrived before NIO had registered the socket.
+    /// The replies that arrived before NIO had registered the socket.
     private var early: [AddressedEnvelope<ByteBuffer>] = []
 
     init(
@@ -45,7 +45,8 @@ final class DatagramListener: ChannelInboundHandler {
     func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
         let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.takeSocket(kind)
-        // Allow address reuse, because a delivery socket may be bound to the same port if the peer also sends from it (`CallerPorts`).
+        // Allow address reuse. If the peer also sends from this port, the socket that delivers its datagrams is bound to it too
+        // (`CallerPorts`).
         Socket.set(.reuseAddress, on: socket)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
@@ -76,8 +77,8 @@ final class DatagramListener: ChannelInboundHandler {
         context?.close(promise: nil)
     }
 
-    /// Stops accepting new associations, and closes once the open ones have ended. A callee's withdrawal travels through the
-    /// nodes, so it can arrive before the callee's last replies.
+    /// Stops accepting new associations, and closes once the open ones have ended. The notice that a callee has left travels
+    /// through the nodes, so it can arrive before the callee's last replies.
     func withdraw() {
         isServed = false
         draining.formUnion(associations.values.map(\.handle))
@@ -159,7 +160,7 @@ final class DatagramListener: ChannelInboundHandler {
         return MonotonicTime.current() < until
     }
 
-    /// Drops expired entries.
+    /// Removes the expired entries from `silenced`.
     func sweep(at now: MonotonicTime) {
         silenced = silenced.filter { $0.value > now }
     }
@@ -167,11 +168,11 @@ final class DatagramListener: ChannelInboundHandler {
 
 /// The owner of UDP associations.
 protocol DatagramOwner: FlowOwner {
-    /// Creates and registers an association with `make`. Returns nil if a limit has been reached.
+    /// Creates and registers an association with `make`. Returns nil if a limit has been reached or the sidecar is stopping.
     func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint)
-    /// Returns the listener for an endpoint from which a callee has replied, although the workload may never have sent to it. If
-    /// none exists, creates one that serves only such replies.
+    /// Returns the listener for an endpoint from which a callee has replied, although the workload may never have sent to it.
+    /// Creates a listener for such replies if there is none. Returns nil if that isn't possible.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
     /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.
@@ -184,7 +185,8 @@ protocol DatagramOwner: FlowOwner {
 final class OutboundAssociation: UDPAssociation {
     let handle: FlowHandle
     private let source: Endpoint
-    /// The reference is strong because an association can outlive the owner's reference to its listener.
+    /// The listener that received this association's first datagram. The reference is strong, because the association may still
+    /// need the listener after `owner` has dropped it.
     private let listener: DatagramListener
     private unowned let owner: any DatagramOwner
     private var link: (any StreamLink)?
@@ -192,7 +194,7 @@ final class OutboundAssociation: UDPAssociation {
     private var held: [ByteBuffer] = []
     /// The listeners for the callee's other ports that have replied, keyed by port.
     private var others: [UInt16: DatagramListener] = [:]
-    /// The listener through which replies are currently delivered, or nil if the limit on replying ports has been reached.
+    /// The listener through which replies are currently delivered, or nil if none could be created for the replying port.
     private var answering: DatagramListener?
     private(set) var lastUse = MonotonicTime.current()
     private var isOver = false

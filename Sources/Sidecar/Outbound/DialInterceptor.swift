@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A dial that finds no listener is held while its
-/// callee is queried.
+/// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A connection attempt that finds no listener is
+/// delayed while the callee is asked whether it serves that port.
 final class DialInterceptor {
     private let driver: Driver
     private(set) lazy var meshListeners = MeshListeners(sockets: driver.sockets, loop: driver.loop) {
@@ -19,7 +19,7 @@ final class DialInterceptor {
         [unowned self] in
         driver.router.acceptOutbound($0, local: $1, remote: $2)
     }
-    /// The release closures of the connection attempts that found no listener, held until their callee has been queried.
+    /// The closures that resume the delayed connection attempts. Each runs once the attempt's callee has been queried.
     private var heldDials: [HeldDialID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
     /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
@@ -66,9 +66,10 @@ final class DialInterceptor {
         listeners.stopAccepting()
     }
 
-    /// Holds a connection attempt while its callee is queried.
+    /// Delays a connection attempt while its callee is asked whether it serves the port.
     ///
-    /// - Parameter release: called once, when a listener exists or the callee has none. The closure must check which.
+    /// - Parameter release: called when the query is over, or immediately at the limit or during shutdown. The closure must check
+    ///   whether a listener now exists.
     func hold(_ dial: RefusedDial, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1

@@ -96,7 +96,7 @@ private final class Listener: SocketHandler {
         }
     }
 
-    /// Stops polling the socket. Closing it wouldn't remove it from epoll, because the launcher also has it open.
+    /// Removes the socket from epoll. Closing the socket wouldn't do that, because the launcher also has it open.
     func stopWatching() {
         isOpen = false
         events.unwatch(socket)

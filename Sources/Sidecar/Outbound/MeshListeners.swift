@@ -66,7 +66,7 @@ final class MeshListeners {
 
     // MARK: Retaining sockets in the launcher
 
-    /// Sends the launcher all current and future sockets. Called once it has reported that it can retain them.
+    /// Sends the launcher all current and future sockets. Call this once the launcher has reported that it can retain them.
     func enableLauncherRetention() {
         guard !isKeeping else { return }
         isKeeping = true

@@ -6,7 +6,8 @@ import Primitives
 import Synchronization
 import Workloads
 
-/// A thread-safe table of the addresses that represent outside clients, shared by the port proxy's thread and the event loop.
+/// A thread-safe table of the substitute addresses that represent outside clients, shared by the port proxy's thread and the
+/// event loop.
 final class SharedSubstituteAddresses: Sendable {
     private let table = Mutex(SubstituteAddresses())
     /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.

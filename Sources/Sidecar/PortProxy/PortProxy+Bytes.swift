@@ -69,7 +69,7 @@ extension PortProxy {
         _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
     ) -> Bool {
         guard connection.pointee.stage == .open else { return false }
-        // Skip a side that is already queued for another turn, or each event of a bulk stream would queue it again.
+        // Skip a side that is already queued in `again`. Otherwise each event of a bulk transfer would add another entry.
         guard !connection.pointee[isQueued: isFromClient], !connection.pointee[hasEnded: isFromClient] else {
             return true
         }

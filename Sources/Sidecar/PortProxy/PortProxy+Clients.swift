@@ -100,7 +100,7 @@ extension PortProxy {
         handOver(connection, by: line)
     }
 
-    /// Passes a connection that is forwarded to another workload to the event loop, which handles it as a flow.
+    /// Passes a connection to the event loop, because its port forwards to another workload. The event loop handles it as a flow.
     private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: Publication) {
         let socket = connection.pointee.client
         if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
@@ -229,8 +229,8 @@ extension PortProxy {
             _ = handleReset(connection, isClient: false, error: errno)
             return
         }
-        // Registering with epoll reports pending input immediately. A client that sent a PROXY header is already registered, so
-        // read from it here.
+        // Registering a socket with epoll reports its pending input. A client that sent a PROXY header is already registered, so
+        // read its pending input here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
             _ = forwardInput(connection, isFromClient: true, isToTheEnd: true)

@@ -1,4 +1,4 @@
-// The port proxy's interface to the HTTP process, through which outside clients of an HTTP port pass just like peers.
+// The port proxy's interface to the HTTP process. Outside clients of an HTTP port pass through that process, as peers do.
 
 import CLinuxShims
 import Identity
@@ -21,7 +21,7 @@ struct PortProxyHTTP: Sendable {
 }
 
 extension PortProxy {
-    /// Replaces the connection to an HTTP port with one to the HTTP process. Returns false if the client must be refused.
+    /// If the connection leads to an HTTP port, redirects it through the HTTP process. Returns false if the client must be refused.
     func interceptHTTP(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> Bool {
         guard let http else { return true }
         // Get the port from the socket, because a reload may have changed the `publish` entry since connecting.

@@ -2,9 +2,8 @@
 //
 // Theory of operation
 //
-//       client ──▶ socket of `publish` ──▶ rules ──▶ connection to the workload ──▶ bytes, both ways
-//                                            ▲                                        │
-//                     SidecarCore ── PortProxyRules                       PortProxyReport ──────┘──▶ SidecarCore ──▶ records
+//       data:     client ──▶ socket of `publish` ──▶ rules ──▶ connection to the workload ──▶ bytes, both ways
+//       control:  SidecarCore ──▶ PortProxyRules ──▶ port proxy ──▶ PortProxyReport ──▶ SidecarCore ──▶ records
 //
 //   The event loop carries the mesh's flows, which thousands of outside clients must not delay. So the port proxy authorizes
 //   clients with rules that the core has precomputed, forwards the data itself, and reports to the core in batches. `epoch` is
@@ -37,7 +36,8 @@ final class PortProxy: @unchecked Sendable {
         var isOpen = false
         /// The index of the entry in `rules` that this listener serves, or nil if there is none.
         var entry: Int?
-        /// The routes that last reached the workload, for clients seen at their real address and at a substitute address.
+        /// The route that last reached the workload for a client seen at its real address. `standInRoute` is the same for a
+        /// client seen at a substitute address.
         var route = PortProxyRoute.client
         var standInRoute = PortProxyRoute.standIn
         var hasBeenReached = false
@@ -87,7 +87,7 @@ final class PortProxy: @unchecked Sendable {
     var awaitingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var resets: [PendingReset] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
-    /// The clients that were refused since the rules last changed, so that each is recorded only once.
+    /// The clients that were refused since the rules last changed. They are remembered so that each refusal is recorded only once.
     var refused: Set<IPAddress> = []
     lazy var datagrams = PortProxyDatagrams(self)
     let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: PortProxy.scratchBytes, alignment: 64)
@@ -182,7 +182,7 @@ final class PortProxy: @unchecked Sendable {
         return answer.wait()
     }
 
-    /// A value that the proxy thread passes to a blocked caller.
+    /// A value that the proxy thread passes to another thread, which blocks until it arrives.
     private final class BlockingResult<Value>: @unchecked Sendable {
         private let lock = ThreadLock()
         private var value: Value?

@@ -1,5 +1,5 @@
-// An outside client's connection and its counterpart to the workload. Stored in manually managed memory, so that forwarding
-// involves no reference counting.
+// An outside client's connection, and the matching connection to the workload. The values are stored in manually managed memory,
+// so that forwarding involves no reference counting.
 
 import Glibc
 import Identity
@@ -18,7 +18,7 @@ struct PortProxyConnection {
         case resetting
     }
 
-    /// A unique number that distinguishes this connection from earlier ones stored in the same memory.
+    /// A unique number that distinguishes this connection from earlier ones stored in the same memory; 0 once it is closed.
     var number: UInt64
     var listener: Int
     var client: Int32
@@ -30,7 +30,7 @@ struct PortProxyConnection {
     /// The data that hasn't been sent to the workload, or to the client, yet.
     var toWorkload = PortProxyBuffer()
     var toClient = PortProxyBuffer()
-    /// Whether the client or workload side has used up its turn, and is queued in `PortProxy.again`.
+    /// Whether reading from the client (or the workload) has paused to let other connections run, and is queued in `PortProxy.again`.
     var isClientQueued = false
     var isWorkloadQueued = false
     var hasClientEnded = false

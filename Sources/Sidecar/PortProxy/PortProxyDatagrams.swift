@@ -1,4 +1,5 @@
-// Forwards UDP from outside the mesh. Each client gets its own socket in the workload's network, whose address the program sees.
+// Forwards UDP from outside the mesh. Each client gets its own socket in the workload's network, and the program sees that
+// socket's address as the sender.
 
 import CLinuxShims
 import Glibc
@@ -101,8 +102,8 @@ final class PortProxyDatagrams {
         }
     }
 
-    /// Records that nothing is listening. This is the only evidence, because the host's socket accepts every datagram and the
-    /// client gets no ICMP error.
+    /// Records that nothing is listening. Without this record the failure would be invisible, because the host's socket accepts
+    /// every datagram and the client gets no ICMP error.
     private func recordRefusal(of association: Association) {
         guard !exchange(&association.isRefusalRecorded, with: true) else { return }
         portProxy.reports.append(

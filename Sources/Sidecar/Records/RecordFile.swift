@@ -41,9 +41,10 @@ struct RecordFile {
         self.fileBytes = fileBytes
     }
 
-    /// Writes the records, then the gap marker and the notes about removed records, adding any signatures that are due.
+    /// Writes the records, then the marker for lost records (`gap`) and the notes about removed records, adding any signatures
+    /// that are due.
     ///
-    /// - Parameter isLast: whether the sidecar is exiting, which the final signature states.
+    /// - Parameter isLast: whether the sidecar is exiting. The final signature then says so.
     mutating func write(
         _ records: [FlowRecord], gap: RecordGap? = nil, removals: [RecordRemoval] = [],
         signer: inout RecordSigner, isLast: Bool = false, at now: Now
@@ -161,7 +162,7 @@ struct RecordFile {
         }
     }
 
-    /// Returns the last chain hash in a rotated file, such as one that a previous sidecar left just after rotating.
+    /// Returns the last chain hash in a rotated file, or nil if the file is missing or has no valid last line.
     private static func chain(ofOlder path: String) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return nil }
@@ -184,6 +185,6 @@ struct RecordFile {
         return (chain?.count == 32 ? chain : nil, isTorn)
     }
 
-    /// How much of a file's end is read to find its last line. This exceeds the length of two lines.
+    /// How many bytes at a file's end are read to find its last complete line. The value exceeds the length of two lines.
     private static let tailBytes = 65_536
 }

@@ -6,8 +6,8 @@ import SidecarProtocol
 import Transport
 import Workloads
 
-/// Accumulates lines with their chain hashes and any signatures that are due. The owner adopts `chain` and `signer` only if the
-/// batch is written successfully, and otherwise discards both.
+/// Accumulates lines with their chain hashes and any signatures that are due. `RecordFile` adopts `chain` and `signer` only if
+/// the batch is written successfully, and otherwise discards both.
 struct RecordLines {
     private var lines: JSONWriter
     private(set) var chain: [UInt8]
@@ -74,7 +74,7 @@ struct RecordLines {
         signer.recordLineWritten(at: now.monotonic)
     }
 
-    /// Signs the lines so far, if a signature is due.
+    /// Signs the lines so far if the sidecar is exiting, the file is full, or a signature is due.
     mutating func sign(isLast: Bool, isFull: Bool) {
         if isLast { return sign(.end) }
         if isFull { return sign(.rotation) }

@@ -134,8 +134,8 @@ struct RecordSweeper {
         (one.utf8.count, one) < (other.utf8.count, other)
     }
 
-    /// Deletes an instance's record files unless they are locked. The newest is deleted first, so that any remainder still has
-    /// its original beginning.
+    /// Deletes an instance's record files unless they are locked, and returns whether all are gone. The newest is deleted first,
+    /// so that after a failure the remaining files still start at the beginning of the hash chain.
     private func remove(_ series: RecordSweep.InstanceRecords, _ names: [String]) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)

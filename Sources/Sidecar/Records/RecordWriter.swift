@@ -96,7 +96,7 @@ final class RecordWriter: @unchecked Sendable {
                 countsSoFar.dropped += 1
                 return pressureChange()
             }
-            // Only the first record needs to wake the thread, because it takes the whole backlog.
+            // Only the first queued record needs to wake the thread, because the thread then takes the whole backlog.
             if backlog.count == 1 { lock.notify() }
             startIfNeeded()
             return pressureChange()
@@ -134,7 +134,7 @@ final class RecordWriter: @unchecked Sendable {
         return toldPressed
     }
 
-    /// How long to collect records before writing them together. Waking the thread for each would cost more than the record itself.
+    /// How long to collect records before writing them together. Waking the thread for each record would cost more than writing it.
     private static let gathering = MonotonicTime.Duration.milliseconds(10)
     private static let retry = MonotonicTime.Duration.seconds(1)
 

@@ -8,9 +8,9 @@ import Transport
 
 /// The keyspace's `ScriptEngine`, which delegates scripts to the script process. Runs on the state store's thread.
 ///
-/// Scripts are atomic, so the thread blocks while one runs. The process counts instructions and aborts a script that exceeds the
-/// limit. The process is killed if a script times out anyway or it violates the protocol, and the next script starts a new one.
-/// Writes that an aborted script has already made remain.
+/// Scripts are atomic, so the thread blocks while one runs. The script process counts instructions, and aborts a script that
+/// exceeds the limit. The process is killed if a script times out or the process violates the protocol, and the next script
+/// starts a new one. Writes that an aborted script has already made remain.
 final class ScriptClient: ScriptEngine {
     /// An error after which the script process must be replaced.
     private struct Failure: Error {
@@ -27,7 +27,7 @@ final class ScriptClient: ScriptEngine {
     /// The source code of each function library that the script process has loaded, keyed by name.
     private var libraries: [ByteString: ByteString] = [:]
     private var waiting: WaitingClients?
-    /// Called at least every 20 ms while a script runs, with the clients that are waiting for it.
+    /// Called about every 20 ms while a script runs, with the clients that are waiting for the script to finish.
     var meanwhile: ((WaitingClients, MonotonicTime) -> Void)?
 
     /// Creates an engine. The script process starts on first use.
@@ -78,7 +78,7 @@ final class ScriptClient: ScriptEngine {
     }
 
     func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult {
-        // Restart the process if it holds too many libraries, because deleted libraries stay loaded in it.
+        // Restart the script process if it holds too many libraries, because it never unloads deleted ones.
         if libraries.count >= 2 * Limits.stateLibrariesMaximum { stopProcess() }
         var body: [UInt8] = []
         for text in [library, code] { ScriptClient.append(text, to: &body) }

@@ -5,7 +5,7 @@ import Transport
 protocol ScriptStarter: AnyObject {
     /// Starts the script process, replacing any that is running.
     ///
-    /// - Parameter channel: the process's end of a stream socket, which the caller closes.
+    /// - Parameter channel: the process's end of a stream socket. This method doesn't close it.
     func startScripts(channel: CInt) throws(SystemError)
     /// Kills the script process, even if a script is running.
     func endScripts()

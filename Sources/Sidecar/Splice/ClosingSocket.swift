@@ -120,8 +120,8 @@ final class ClosingSocket {
     /// The number of bytes in the kernel that could be lost if the socket were closed now.
     private var queuedByteCount: Int {
         guard remainder.isReset else { return Socket.unsentByteCount(of: socket, isFinished: isFinished) }
-        // Count unacknowledged bytes, because a reset stops retransmissions. The user-space stack can still read its data after
-        // the close, and waits for delivery itself.
+        // Count unacknowledged bytes, because a reset stops retransmissions. Count none for the user-space stack, because it can
+        // still read the data after the close, and waits for delivery itself.
         return stack == nil ? Socket.unacknowledgedByteCount(of: socket) : 0
     }
 

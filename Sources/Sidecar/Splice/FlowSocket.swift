@@ -30,8 +30,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     var stack: StackConnection?
     /// The bytes to send to the peer before the socket's data, such as a PROXY protocol header.
     var preface: [UInt8] = []
-    /// Whether the socket may be passed to the callee's sidecar. False for a non-TCP socket, which couldn't be metered or reset
-    /// afterwards.
+    /// Whether the socket may be passed to the callee's sidecar. False for a non-TCP socket, because this sidecar couldn't count
+    /// its bytes or reset it afterwards.
     var isLendable = true
     private unowned let owner: any FlowOwner
     private let events: SocketEvents
@@ -83,20 +83,22 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         self.isOutbound = isOutbound
         self.owner = owner
         self.events = events
-        // Assume that input is waiting, because a caller usually sends first and its data arrives with the connection.
+        // Assume that input is waiting on an outbound connection, because a client usually sends first and its data arrives with
+        // the connection.
         hasInput = isOutbound
     }
 
     deinit { if socket >= 0 { close(socket) } }
 
-    /// Starts polling the socket. Call this once, after the first opportunity to `join`.
+    /// Starts polling the socket. Call this once, after `join` if the flow's stream is available immediately.
     func startWatching() {
         guard socket >= 0 else { return }
         isWatched = events.watch(socket, for: self, room: watchesRoom)
         if !isWatched { resetStream() }
     }
 
-    /// Whether the socket can be passed to another sidecar: nothing has been read, and it doesn't lead to the user-space stack.
+    /// Whether the socket can be passed to another sidecar. The flow must be open, lendable and not yet joined, and have no
+    /// preface or user-space stack connection.
     var canBeLent: Bool {
         socket >= 0 && !isOver && link == nil && stack == nil && preface.isEmpty && isLendable
     }
@@ -171,8 +173,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
     }
 
-    /// Handles the end of the workload's input. The link has room at this point, so it holds no data that would be lost with the
-    /// flow's permit.
+    /// Handles the end of the workload's input. The link has room at this point, so it has no queued data that would be lost when
+    /// the flow's permit is released.
     private func handleInputEnd(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false
@@ -205,7 +207,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         resetIfDelivered()
         guard !isOver else { return }
         let now = MonotonicTime.current()
-        // Without a link, keep waiting regardless of the deadline, because the core limits the wait for a callee.
+        // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
         guard link == nil || resetDeadline?.check(undeliveredByteCount, at: now) == nil else {
             return resetStream()
         }
@@ -214,8 +216,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
     }
 
-    /// Resets the stream once all data has been delivered. A callee would discard the data of a stream that is reset before its
-    /// program accepts it.
+    /// Resets the stream once all data has been delivered. If the stream were reset before the callee's program accepted it, the
+    /// callee would discard the data.
     private func resetIfDelivered() {
         guard !isOver, isInputOver || link == nil, undeliveredByteCount == 0 else { return }
         resetStream()
@@ -272,7 +274,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // Close the socket first, because the owner needs the flow's authorization for that and discards it when the flow ends.
+        // Close the socket before ending the flow. Delivering the remaining data needs the flow's authorization, which `owner`
+        // discards when the flow ends.
         closeSocket(after: reason)
         end(reason)
     }

@@ -35,8 +35,8 @@ final class LentFlow: ConnectionFlow, FlowMeter {
     func join(_ link: any StreamLink, _ stream: StreamID) {
         self.link = link
         self.stream = stream
-        // Clear reset-on-close for a peer from an earlier release, which would mistake the option for a reset by this sidecar and
-        // never clear it.
+        // Clear reset-on-close if the peer runs an earlier release. Such a peer would take the option to mean that this sidecar
+        // wants a reset, and would never clear it.
         if !link.finishesStreams { Socket.resetOnClose(socket, false) }
     }
 
@@ -60,7 +60,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
             undeliveredByteCount == 0
         else { return false }
         link.reset(stream, .finished)
-        // Create the final account locally instead of waiting for the callee's sidecar to send it.
+        // Create the final `PassedSocketReport` locally instead of waiting for the callee's sidecar to send it.
         account = PassedSocketReport(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
         receiveReset(.finished)
         return true

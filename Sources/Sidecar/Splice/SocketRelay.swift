@@ -66,7 +66,7 @@ final class SocketRelay {
 
     func start(caller socket: Int32) {
         caller.descriptor = socket
-        // Assume that input is waiting, because a caller usually sends first and its data arrives with the connection.
+        // Assume that input is waiting, because a client usually sends first and its data arrives with the connection.
         caller.hasInput = true
         pump(caller, callee)
         for side in [caller, callee] where isMoving {
@@ -101,8 +101,8 @@ final class SocketRelay {
         let room = events.scratch
         var passed = 0
         while from.hasInput, !from.hasEnded, to.unsent.isEmpty, isMoving {
-            // Yield, so that a busy socket can't starve the others. If it isn't polled yet, the first `watch` reports the
-            // remaining input.
+            // Yield, so that a busy socket can't starve the others. If the socket isn't registered with epoll yet, registering it
+            // will report the remaining input.
             guard passed < SocketEvents.turnBytes else {
                 if from.isWatched { events.rearm(from.descriptor, room: from.watchesRoom) }
                 return
@@ -192,13 +192,13 @@ final class SocketRelay {
         return ClosingSocket(sink.descriptor, remainder, isFinished: source.hasEnded, events: events)
     }
 
-    /// Closes the sockets that the relay still owns. Unless `isReset` is true, only a socket that hasn't sent its FIN is reset.
+    /// Closes the sockets that the relay still owns. If `isReset` is false, a socket is reset only if no FIN has been forwarded to it.
     func close(isReset: Bool) {
         isMoving = false
         for side in [caller, callee] {
             side.unsent.clear()
             guard side.descriptor >= 0 else { continue }
-            // Remove the caller's socket from epoll explicitly, because another sidecar also has it open and closing it here wouldn't.
+            // Remove the client's socket from epoll explicitly. Closing it wouldn't do that, because another sidecar also has it open.
             if side.isWatched, side === caller {
                 events.unwatch(side.descriptor)
             } else {

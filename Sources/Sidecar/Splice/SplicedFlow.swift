@@ -1,8 +1,9 @@
-// An inbound flow from a caller on this host, whose sidecar has passed its socket to this one. A `SocketRelay` copies the data
-// between the two programs' sockets, entirely in this process.
+// An inbound flow from a workload on this host, whose sidecar has passed the client's socket to this sidecar. A `SocketRelay`
+// copies the data between the two programs' sockets, entirely in this process.
 //
-// Both sidecars hold the caller's socket, so closing it here has no effect. Its FIN is sent with shutdown(2), and its reset by
-// the caller's sidecar, which is notified on the stream. If that sidecar resets the socket first, this flow waits for the reason.
+// Both sidecars hold the client's socket, so closing it here has no effect. A FIN is sent with shutdown(2). A reset is sent by
+// the client's sidecar, which is notified on the stream. If that sidecar resets the socket first, this flow waits to learn the
+// reason.
 
 import Glibc
 import Identity
@@ -53,7 +54,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     // MARK: SocketRelayDelegate conformance
 
     func relay(admits count: Int, from side: SocketRelay.Side) -> Bool {
-        // Skip the permit after a cut: the core has already revoked it, and the owner authorizes the remaining data separately.
+        // Don't check the permit once the flow is over, because the core has already revoked it. `owner` authorizes the remaining
+        // data separately.
         guard !isOver else { return true }
         if side === relay.caller ? permit.admitReceived(count) : permit.admitSent(count) { return true }
         end(.policy)
@@ -65,8 +67,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
         let isCaller: Bool = side === relay.caller
         if isCaller, Socket.wasResetLocally(side.descriptor) {
-            // Keep the relay open if the caller's stream is complete, because the close reason that follows may still allow
-            // delivering it.
+            // Keep the relay open if the client has sent all its data, because the close reason that follows may still allow
+            // delivering that data.
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
@@ -114,7 +116,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         link = nil
         owner.flowEnded(self, reason)
         closing.take()?.socket.abort()
-        // The caller's socket is reset once its own sidecar also closes it, or by the kernel if that sidecar has exited.
+        // The client's socket is reset once the client's sidecar also closes it, or by the kernel if that sidecar has exited.
         relay.close(isReset: reason != .finished)
     }
 
@@ -127,8 +129,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.close(isReset: !reason.allowsDelivery)
     }
 
-    /// Returns a socket that delivers the caller's remaining data to the callee, because the caller may have exited with data
-    /// still in transit.
+    /// Returns a socket that delivers the client's remaining data to the callee, because the client may have exited with data
+    /// still in transit. Returns nil if `reason` forbids delivery or the client's socket is gone.
     private func remainderForCallee(after reason: CloseReason) -> ClosingSocket? {
         guard reason.allowsDelivery else { return nil }
         if let closing { return closing.isCallee ? self.closing.take()?.socket : nil }
@@ -145,7 +147,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // Cut first, because the owner needs the flow's authorization for the remaining data and discards it when the flow ends.
+        // Call `cut` before reporting the end. Delivering the remaining data needs the flow's authorization, which `owner`
+        // discards when the flow ends.
         cut(reason)
         owner.flowEnded(self, reason)
     }

@@ -6,7 +6,7 @@ import Transport
 
 /// The transport that carries a flow's stream, such as a session with a peer.
 protocol StreamLink: AnyObject {
-    /// Queues `bytes` on the stream. Returns false if the caller should wait for `becameSendable` before writing more.
+    /// Queues `bytes` on the stream. Returns false if the writer should wait for `becameSendable` before writing more.
     func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool
     func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?)
     func finish(_ stream: StreamID)
@@ -55,7 +55,8 @@ protocol UDPAssociation: WorkloadFlow {
 
 /// The object that owns flows, and is notified when they end.
 protocol FlowOwner: AnyObject {
-    /// Called when the local or remote workload has ended the flow. Called once per flow, and never after `cut`.
+    /// Called when the flow has ended for a reason other than a `cut` by its owner, such as a close by either workload or an idle
+    /// timeout.
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason)
 
     /// Starts a `ClosingSocket` that delivers a flow's remaining data. Called before the flow's end is reported, or during `cut`.

@@ -1,7 +1,8 @@
-// Keeps the state store responsive while a long script blocks its thread: notifies followers, and replies BUSY to waiting clients.
+// Keeps the state store responsive while a long script blocks its thread: notifies follower replicas, and replies BUSY to waiting
+// clients.
 //
-// The script runs inside a call to the replica, so nothing here may access the replica. A request is read from its socket only if
-// it is refused; everything else stays there until the script finishes.
+// The script runs inside a call to the replica, so nothing here may access the replica. A client's request is consumed from its
+// socket only if it gets a BUSY reply. All other requests stay in their sockets until the script finishes.
 
 import Glibc
 import Primitives

@@ -24,7 +24,7 @@ final class ChannelHub: TurnHandler {
     struct Counts {
         var published: UInt64 = 0
         var heard: UInt64 = 0
-        /// The number of messages published here that subscribers missed.
+        /// The number of messages published here that weren't delivered to a subscriber.
         var missed: UInt64 = 0
         /// The number of other publishers' messages that this program missed.
         var unheard: UInt64 = 0
@@ -37,7 +37,7 @@ final class ChannelHub: TurnHandler {
     private(set) var publishers: [FlowHandle: PublisherStream] = [:]
     /// The accumulated counts of streams that have closed.
     private var past = Counts()
-    /// The policy rules for which a denial has already been recorded, for each stream.
+    /// For each stream, the policy rules whose denial has already been recorded.
     private var denials: [FlowHandle: Set<String>] = [:]
     /// The messages published during this event loop iteration, which are sent to all subscribers at its end.
     private var published: [Message] = []
@@ -111,7 +111,8 @@ final class ChannelHub: TurnHandler {
 
     // MARK: Reconfiguring and closing
 
-    /// Applies the new configuration's channel lists to the open streams. Streams that it forbids entirely have already been cut.
+    /// Applies the new configuration's channel lists to the open streams. The core has already closed the streams that the
+    /// configuration forbids entirely.
     func applyConfiguration() {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
@@ -144,8 +145,8 @@ final class ChannelHub: TurnHandler {
         return true
     }
 
-    /// Returns whether the policy allows a message on `channel`. The first denial or would-be denial by each rule on a stream is
-    /// recorded.
+    /// Returns whether the policy allows a message on `channel`. For each stream and rule, records the first denial, including
+    /// one that isn't enforced.
     func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdicts) -> Bool {
         guard driver.core.authorizesByChannelName else { return true }
         return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {

@@ -32,8 +32,8 @@ final class LocalReplica {
 
     var slotNumber: UInt32? { stateSlot?.number }
 
-    /// Locks a directory for this replica. Must precede the certificate request, which includes the slot
-    /// number.
+    /// Locks a data directory for this replica and starts the state process. Call this before requesting the certificate, because
+    /// the request includes the slot number.
     func acquireSlot() throws(SystemError) {
         guard driver.core.configuration.hasState else { return }
         let directory = driver.paths.stateDataDirectory(driver.workload)
@@ -68,8 +68,7 @@ final class LocalReplica {
         }
     }
 
-    /// Starts the replica when the core requests the `state.mesh` listener, possibly before the namespaces
-    /// exist.
+    /// Starts the replica. This happens when the core requests the `state.mesh` listener, possibly before the network namespaces exist.
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
@@ -101,7 +100,7 @@ final class LocalReplica {
         case .listens(let listens): driver.submit(listens ? .stateBegan : .stateEnded)
         case .ended(let why): handleExit(why)
         case .lost(let why):
-            // The launcher starts the next sidecar.
+            // Exit, so that the launcher starts a replacement sidecar.
             driver.fail("cannot save the state: \(why)")
             exit(1)
         }
@@ -116,7 +115,7 @@ final class LocalReplica {
             finishLoading()
         case .leads(let leads):
             isLeader = leads
-            // Confirm the group, because a replica that has become leader has stored it on disk.
+            // Mark the group as created, because a replica that has become leader has stored the group on disk.
             if leads, case .founds = bootstrap { confirmGroup() }
         case .told(let text):
             driver.logger.notice("\(text)")
@@ -127,7 +126,7 @@ final class LocalReplica {
         }
     }
 
-    /// Handles the exit of the state process. During startup this fails the launch; a running program only loses its connections
+    /// Handles the exit of the state process. During startup this fails the launch. Later, the program only loses its connections
     /// to the state store.
     private func handleExit(_ why: String?) {
         isLeader = false
@@ -142,15 +141,15 @@ final class LocalReplica {
         driver.launcher.send(.refused("\(text); restarting from saved data"))
     }
 
-    /// Announces that this replica is leaving. It counts as the leader until it reports otherwise, since
-    /// other replicas may still need it.
+    /// Tells the state process that this replica is leaving. The replica is treated as the leader until the process reports
+    /// otherwise, because other replicas may still need it.
     func announceDeparture() {
         guard let state else { return }
         isLeader = true
         state.send(.leave)
     }
 
-    /// Waits until the state has written its files, and unlocks its directory.
+    /// Waits up to a timeout for the state process to write its files. Then unlocks the directory, unless the sidecar is exiting.
     func close() {
         guard let state = state.take() else { return }
         if !state.close(atMost: .seconds(2)) {

@@ -27,7 +27,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private var workers: (urgent: StateWorker, other: StateWorker)?
     /// The number of disk jobs that have been submitted but whose results haven't been handled yet.
     private var jobs = 0
-    /// A disk job that this thread will run itself, after the current iteration's replies have been written.
+    /// A disk job that the state thread will run itself, after the current iteration's replies have been written.
     private var ownJob: DiskJob?
     /// How long the disk took for the last job.
     private var lastDuration = MonotonicTime.Duration.seconds(1)
@@ -90,8 +90,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         performEffects()
     }
 
-    /// Schedules a disk job. A commit runs on this thread if the disk is fast, because a round trip to the disk thread would take
-    /// as long as the sync, and this thread would only wait.
+    /// Schedules a disk job. A commit runs on the state thread if the disk is fast. Handing it to the disk thread would take as
+    /// long as the sync, while the state thread only waited.
     private func perform(_ job: DiskJob) {
         if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.inlineSyncThreshold {
             ownJob = job
@@ -204,7 +204,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 
     private func performEffects() {
-        // Effects don't add to this batch, because their results arrive later through the event loop.
+        // Performing an effect never adds another one here, because its result arrives later through the event loop.
         let batch = effects
         effects.removeAll(keepingCapacity: true)
         for effect in batch {
@@ -241,8 +241,8 @@ extension StateSettings {
         }
         var replica = StateReplica(eventualSettings(seed: random.next()), at: now)
         if workload == WorkloadName.domainStore.description {
-            // Keep no log for absent replicas: the domain store's history may contain plaintext deployment orders that have since
-            // been encrypted, and a new replica would receive them.
+            // Keep no log for absent replicas of the domain store. The log may contain plaintext deployment orders that have
+            // since been encrypted, and a new replica would receive them.
             replica.store.absentLogBytesMaximum = 0
             replica.enableMessageRouting()
         }

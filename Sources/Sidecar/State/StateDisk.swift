@@ -7,7 +7,7 @@ import Transport
 
 /// The thread that performs disk I/O for a state store. The state thread submits jobs, and their results are delivered in order.
 ///
-/// A slow sync delays only the jobs behind it. A sync that is faster than a round trip between two threads runs on the caller's
+/// A slow sync delays only the jobs behind it. A sync that is faster than a round trip between two threads runs on the state
 /// thread instead (`performOnCurrentThread`).
 ///
 /// `@unchecked Sendable`: `queue` and the flags after it are accessed only under `lock`. The directory is used by the disk thread
@@ -41,7 +41,7 @@ final class StateDisk: @unchecked Sendable {
         }
     }
 
-    /// Performs a job on the caller's thread. The caller must have received the results of all earlier jobs.
+    /// Performs a job on the current thread. The results of all earlier jobs must already have been received.
     func performOnCurrentThread(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
         guard let directory else {
             preconditionFailure("the state store's data directory was used after it was closed")

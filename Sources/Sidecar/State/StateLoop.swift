@@ -32,11 +32,11 @@ protocol StateLoopOwner: AnyObject {
     /// Called when a client stops reading its replies, or resumes.
     func paused(_ client: ClientID, _ isPaused: Bool)
     func wantsInput(from client: ClientID) -> Bool
-    /// Called when a client has disconnected. Nothing more can be written to it.
+    /// Called after a client's connection has been closed, by either side. Nothing more can be written to it.
     func closed(_ client: ClientID)
     /// Called at the end of each loop iteration, after all available input has been delivered.
     func turnEnded()
-    /// Performs work that was deferred until all replies were written. Returns true if `turnEnded` must be called again.
+    /// Performs work that was deferred until this iteration's replies were written. Returns true if `turnEnded` must be called again.
     func finishTurn() -> Bool
     /// Whether reading the connections can wait until posted work or a sidecar message arrives.
     var canDeferReads: Bool { get }
@@ -46,7 +46,7 @@ protocol StateLoopOwner: AnyObject {
     func nextDeadline() -> MonotonicTime?
     /// The state store's `memory` limit, in bytes.
     var memory: Int { get }
-    /// Called when the loop disconnects a client on its own initiative.
+    /// Called just before the loop disconnects a client that isn't reading its replies.
     func willDisconnect(_ client: ClientID, because reason: String)
 }
 
@@ -104,7 +104,8 @@ final class StateLoop: @unchecked Sendable {
     /// (`readingLaterMaximum`).
     private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
-    /// The events that epoll reports anyway. They are requested explicitly, because an empty mask would unregister a connection.
+    /// The events that epoll reports even if they aren't requested. They are requested explicitly, because an empty mask would
+    /// unregister a connection.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
 
     /// The address to which clients connect.
@@ -180,7 +181,7 @@ final class StateLoop: @unchecked Sendable {
         if !isRead { markReadPaused(connection) }
     }
 
-    /// Calls `adopt` after the owner's current call has returned.
+    /// Queues a connection for `adopt`, which then runs as posted work. Use this while a script is running.
     func adoptLater(_ socket: Int32, from address: String) {
         if early.isEmpty { post { self.adoptDeferred() } }
         early.append((socket, address))
@@ -192,8 +193,8 @@ final class StateLoop: @unchecked Sendable {
         for (socket, address) in all { adopt(socket, from: address) }
     }
 
-    /// Returns the sockets of new connections, and of idle clients with no pending replies. Doesn't call the owner, so it is safe
-    /// during a script.
+    /// Accepts pending connections, and returns their sockets along with those of idle clients that have no queued replies.
+    /// Doesn't call the owner, so it is safe during a script.
     func idleSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
         for listener in listeners {
             while clients.count + early.count < clientDescriptors - 64,
@@ -243,7 +244,7 @@ final class StateLoop: @unchecked Sendable {
             let count = mesh_epoll_ready(epoll, &ready, 128, timeout)
             runPostedWork()
             let found = ready.prefix(Int(max(0, count)))
-            // Read the other replicas' messages first, however many clients are ready.
+            // Read the sidecar's channel first, so that other replicas' messages are handled however many clients are ready.
             if count == 128 || found.contains(where: { $0.descriptor == sidecar }) { owner?.readSidecar() }
             for readiness in found { handle(readiness) }
             owner?.turnEnded()
@@ -324,7 +325,8 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func read(_ connection: Connection) {
-        // Pause reading lazily, only when input arrives, because most clients send nothing before their reply and need no epoll change.
+        // Stop polling a connection only when unwanted input actually arrives. Most clients send nothing while they wait for a
+        // reply, so this saves an epoll call.
         guard owner?.wantsInput(from: connection.client) == true else {
             return updateEpollInterest(connection)
         }
@@ -389,7 +391,8 @@ final class StateLoop: @unchecked Sendable {
         halted.append(connection)
     }
 
-    /// Rechecks the paused connections, because their requests may have been executed in this iteration without producing a reply yet.
+    /// Rechecks the connections whose reading is paused. Their requests may have been executed in this iteration without
+    /// producing a reply yet.
     private func recheckPausedReads() {
         for connection in halted where !connection.isDropped { updateEpollInterest(connection) }
         halted.removeAll { connection in
@@ -399,7 +402,8 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    /// Disconnects clients that don't read their replies, if that has stalled them or exhausts the shared memory limit.
+    /// Disconnects clients that don't read their replies, if the queued replies exceed the memory limit or the connection has
+    /// been stalled for too long.
     private func disconnectStalledClients() {
         let now = MonotonicTime.current()
         guard now >= nextCheck else { return }

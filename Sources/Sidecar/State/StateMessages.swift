@@ -1,5 +1,5 @@
-// The messages between the sidecar and its state process. The sidecar treats reports as untrusted: it never parses client data,
-// and its core authorizes each message for a replica or channel.
+// The messages between the sidecar and its state process. The sidecar treats the process's reports as untrusted. It never parses
+// client data, and its core authorizes each message for a replica or channel.
 
 import Primitives
 import ReplicatedState
@@ -22,7 +22,7 @@ struct StateSettings: Equatable, Sendable {
     var isStrong: Bool
     /// The ID of the consensus group that this replica creates if its directory is empty; nil if it only joins one.
     var founds: UInt64?
-    /// Whether the replica runs alongside others as a guest, possibly only briefly.
+    /// Whether the replica belongs to an unmanaged launch with `--join`, which may run alongside the others only briefly.
     var isGuest: Bool
     /// Whether the replica is a witness, which votes in a strongly consistent state but stores none of its data.
     var isWitness: Bool
@@ -53,7 +53,7 @@ enum StateRequest: Equatable {
 
 /// A report from the state process to its sidecar.
 enum StateProcessReport: Equatable {
-    /// The first report, sent before the process reads any input. Its format is the same in all releases.
+    /// The first report, sent before the process reads any input. The format of this report is the same in all releases.
     case began(version: UInt64, process: UInt64, confinementFailures: UInt64)
     case send([UInt8], to: InstanceID)
     case published(channel: [UInt8], text: [UInt8])

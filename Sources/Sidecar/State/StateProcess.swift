@@ -21,7 +21,7 @@ import Workloads
 enum StateProcess {
     /// Enters the sandbox and serves the state store. Returns an exit code only if the sandbox can't be entered.
     static func run() -> Int32 {
-        // Clear the parent-death signal, because a sidecar that has lost its launcher shuts down its state process cleanly.
+        // Clear the parent-death signal. If the launcher dies, the sidecar shuts this process down cleanly.
         mesh_set_parent_death_signal(0)
         signal(SIGPIPE, SIG_IGN)
         signal(SIGTERM, SIG_IGN)

@@ -5,8 +5,8 @@
 //   request a process ──▶ began ──▶ settings, listener ──▶ opened ──▶ channel closes ──▶ backoff ──▶ request again …
 //
 //   The sidecar holds the directory's lock and the listener across restarts. So each new process is the same replica, and clients
-//   that connect in between wait for it. It is started only after the channel has closed, when the previous process can no longer
-//   write.
+//   that connect in between wait for it. A new process is started only after the channel has closed, when the previous process
+//   can no longer write.
 //
 //   A 0.1.0 launcher doesn't support this process, and closes the channel without acknowledging the request. In that case the
 //   same code runs on threads of the sidecar, until the program is restarted.
@@ -53,7 +53,7 @@ final class StateService: SocketHandler, TurnHandler {
     private var isFlushScheduled = false
     private var wantsRoom = false
     private var isInSidecar = false
-    /// The reason why the process is exiting. Once this is set, its further reports are ignored.
+    /// The reason why the state process is exiting. Once this is set, the process's further reports are ignored.
     private var failure: String?
     private var startedAt = NIODeadline.now()
     private var pause = StateService.pauseMinimum
@@ -203,7 +203,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     // MARK: Sending
 
-    /// Queues a request for the state process. The request is dropped if no process is running.
+    /// Queues a request for the state process. The request is dropped if no process is running, or before `begin` has been called.
     func send(_ request: StateRequest, descriptor: Int32 = -1) {
         guard let channel, settings != nil else { return }
         channel.add(request.frame, descriptor: descriptor)
@@ -242,7 +242,8 @@ final class StateService: SocketHandler, TurnHandler {
 
     // MARK: Clients
 
-    /// Passes a copy of the non-blocking listening `socket` to each state process. The caller keeps ownership and must keep it open.
+    /// Passes a copy of the non-blocking listening `socket` to the current and all later state processes. `socket` isn't taken
+    /// over, and must stay open.
     func listen(_ socket: Int32) {
         listener = socket
         guard channel != nil, settings != nil else { return }
@@ -262,7 +263,8 @@ final class StateService: SocketHandler, TurnHandler {
         }
     }
 
-    /// Tells the state process whether other workloads subscribe. If none does, it doesn't report published messages.
+    /// Tells the state process whether other workloads subscribe to this workload's channels. Without subscribers, the process
+    /// doesn't report published messages.
     func setHasSubscribers(_ isWatched: Bool) {
         self.isWatched = isWatched
         send(.watch(isWatched))
