@@ -11,6 +11,7 @@ import Images
 import Inspection
 import Orders
 import Planning
+import Primitives
 import Volumes
 import Workloads
 
@@ -114,7 +115,7 @@ final class ProjectApplier: ProjectSource {
         guard !isPreview else {
             let plan: ChangePlan = try executor.preview(try intent())
             var outcomes: WorkloadOutcomes = plan.preview
-            if let alerts = applied.alerts { outcomes.add(alerts: try alerts.preview(paths)) }
+            if let alerts = applied.alerts { outcomes.add(alerts: OutcomeText(try alerts.preview(paths))) }
             return try answer(outcomes, of: plan)
         }
         if request.has(.renewAnonVolumes) { try removeReplaced(by: try executor.preview(try intent())) }

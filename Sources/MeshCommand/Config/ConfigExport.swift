@@ -35,7 +35,7 @@ struct ConfigExport: Command {
         }
         let lines: [String] =
             [
-                "\(project): \(export.fileCount) \(export.fileCount == 1 ? "file is" : "files are") in \(directory)"
+                "\(project): exported \(export.fileCount) \(export.fileCount == 1 ? "file" : "files") to \(directory)"
             ] + export.notes.map { "note: \($0)" }
             + commands.map { "Next: \($0)" }
         return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined())

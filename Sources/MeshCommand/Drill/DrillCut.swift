@@ -104,7 +104,7 @@ struct DrillReport {
             ? "no bytes moved at either end after a cut"
             : "\(bytesAfterCut) BYTES MOVED after a cut"
         return Table.sanitized(
-            "\(workload): \(figures.samples) cuts, p50 \(DrillReport.milliseconds(figures.p50)) ms, "
+            "\(workload): revoked \(figures.samples) test connections; time to cut: p50 \(DrillReport.milliseconds(figures.p50)) ms, "
                 + "p99 \(DrillReport.milliseconds(figures.p99)) ms, "
                 + "max \(DrillReport.milliseconds(figures.maximum)) ms; \(verdict); "
                 + "\(flows) other flows were open during the drill") + "\n"

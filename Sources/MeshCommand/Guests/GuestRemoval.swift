@@ -163,7 +163,7 @@ struct GuestRemoval {
         if !own.isEmpty || !stranded.isEmpty {
             notes.append(
                 keeps
-                    ? "its guest tokens stay valid: \(ids(own))"
+                    ? "the removed host's guest tokens stay valid: \(ids(own))"
                     : "its guest tokens have ended: \(ids(own + stranded)); give their guests new tokens: mesh invite --guests"
             )
         }

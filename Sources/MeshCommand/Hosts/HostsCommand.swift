@@ -123,6 +123,7 @@ struct HostsPromote: Command {
         return CommandOutput(
             text: isDone
                 ? "\(name) is now a manager\n"
-                : "\(name) becomes a manager once it connects to this host, and runs this release of mesh\n")
+                : "\(name) will become a manager once it runs this release of mesh and connects to this host\n"
+        )
     }
 }

@@ -125,7 +125,7 @@ struct NewMachine {
     }
 
     func join(by token: String, as name: String?) throws {
-        report("joins")
+        report("joining the domain")
         let input = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             _ = FileBytes.write(Array((token + "\n").utf8), to: pipe)
         }

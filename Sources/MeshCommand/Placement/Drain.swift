@@ -224,7 +224,8 @@ struct Drain: Command {
         }
         return CommandOutput(
             text: Table.sanitized(
-                "\(host): off; once it is back, run mesh hosts uncordon to place workloads on it again")
+                "\(host): marked as off; once it is back, run mesh hosts uncordon to place workloads on it again"
+            )
                 + "\n"
                 + begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),
             exitCode: exitCode, warning: failures)

@@ -92,7 +92,10 @@ extension HostDuty {
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {
             try hosts.allHosts().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
-        let text = isDone ? duty.rawValue : "is not responding; the change applies when it reconnects"
+        let text =
+            isDone
+            ? (duty == .open ? "open for new workloads" : duty.rawValue)
+            : "not responding; the change applies when it reconnects"
         return options.json
             ? CommandOutput(
                 text:

@@ -39,7 +39,8 @@ struct Lock: Command {
         let known = KnownNames(paths, try Instance.all(in: paths))
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         var answer = rollout.answer(
-            "\(pattern) is locked until \(WallTime.rfc3339(seconds: Int(until.seconds)))", notes: draft.notes,
+            "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
+            notes: draft.notes,
             json: options.json)
         if !known.contains(pattern) {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"
@@ -77,7 +78,7 @@ struct Unlock: Command {
         }
         draft.document.locks.removeAll { $0.pattern == pattern }
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        return rollout.answer("\(pattern) is unlocked", notes: draft.notes, json: options.json)
+        return rollout.answer("unlocked \(pattern)", notes: draft.notes, json: options.json)
     }
 }
 

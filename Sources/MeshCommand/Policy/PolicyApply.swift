@@ -55,7 +55,7 @@ struct PolicyApply: Command {
         if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
             throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
         }
-        return rollout.answer("\(source.file) is signed", notes: notes, json: options.json)
+        return rollout.answer("signed and applied \(source.file)", notes: notes, json: options.json)
     }
 }
 

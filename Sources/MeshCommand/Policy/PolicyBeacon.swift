@@ -83,7 +83,9 @@ struct PolicyBeacon: ParsableCommand {
             StandardError.write("mesh: no node is running here; retrying the beacon\n")
         } else if sent == 1 {
             try StandardOutput.write(
-                Array("the node accepts this key's beacons; sending one every \(every) s\n".utf8))
+                Array(
+                    "the node accepted the signed policy heartbeat (beacon); sending a beacon every \(every) s\n"
+                        .utf8))
         }
     }
 }

@@ -95,14 +95,14 @@ struct PolicyRollout {
             "mesh: cannot write \($0), so a restart of this host may lose the change; free disk space\n"
         }
         if isJSON { return CommandOutput(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
-        var lines = ["\(what): epoch \(policy.head.epoch), \(policy.head.hash.prefix(8).hex)"]
+        var lines = ["\(what) (policy epoch \(policy.head.epoch), hash \(policy.head.hash.prefix(8).hex))"]
         if waitsOnDisk {
             lines.append("no node is running here; the policy will be loaded from disk when the node starts")
         } else {
             let done = places.count(where: \.isDone)
             lines.append(
-                "\(done) of \(places.count) sidecars on this host enforce the policy after \(milliseconds) ms, "
-                    + "\(flowsCut) \(flowsCut == 1 ? "flow was" : "flows were") cut")
+                "\(done) of \(places.count) sidecars on this host applied the policy within \(milliseconds) ms; "
+                    + "\(flowsCut) \(flowsCut == 1 ? "connection was" : "connections were") closed")
         }
         lines += notes
         let missing = places.filter { !$0.isDone }.map { place in

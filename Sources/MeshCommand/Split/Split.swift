@@ -44,7 +44,10 @@ struct Split: Command {
         draft.document.splits.removeAll { $0.workload == name }
         if !clear { draft.document.splits.append(TrafficSplit(name, given, since: draft.document.issuedAt)) }
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        let done = clear ? "\(name) is no longer split" : "\(name) is split, \(SplitGrammar.percent(given))"
+        let done =
+            clear
+            ? "removed the traffic split of \(name)"
+            : "split the traffic to \(name) by version: \(SplitGrammar.percent(given))"
         var answer = rollout.answer(done, notes: draft.notes, json: options.json)
         if !clear { answer.warning += try SplitReport(name, paths).warning(of: given) }
         return answer

@@ -60,7 +60,7 @@ struct StateExportCommand: Command {
             "records": .number(String(contents.records.count)),
         ])
         let text =
-            "\(file): \(bytes.count) bytes, \(contents.chunks.count) snapshot chunks and "
+            "exported the state to \(file): \(bytes.count) bytes, \(contents.chunks.count) snapshot chunks and "
             + "\(contents.records.count) records\n"
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }

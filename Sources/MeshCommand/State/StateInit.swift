@@ -45,6 +45,6 @@ struct StateInit: Command {
         return CommandOutput(
             text: options.json
                 ? "\(json)\n"
-                : "the next replica of \(workload) that starts on this host initializes its state\n")
+                : "\(workload) will create a new replicated state when it next starts on this host\n")
     }
 }

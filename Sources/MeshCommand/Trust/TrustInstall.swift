@@ -86,7 +86,8 @@ struct TrustInstall: Command {
         let given = TrustGrant(bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
         try TrustLock.hold(paths) { () throws(CommandError) in try DomainChange.write(given, secret, paths) }
         return try rehearsal.renew(
-            instances, "install", "the issuer of \(bundle.trustDomain) here is renewed, signed by \(root)",
+            instances, "install",
+            "renewed this host's issuer certificate for \(bundle.trustDomain), signed by the root key \(root)",
             bundle)
     }
 

@@ -57,7 +57,7 @@ struct TrustOperatorKey: Command {
                 ? CommandOutput(text: "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n")
                 : CommandOutput(
                     text: """
-                        \(out) is a request for the operator key \(keyID)
+                        Wrote \(out), a signing request for the operator key \(keyID)
                         On the machine with the root: mesh trust sign \(out) --operator --name 'shop/*' \
                         --root DIR
                         Then, here: mesh trust operator-key --install mesh-trust.grant

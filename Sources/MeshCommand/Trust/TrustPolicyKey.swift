@@ -87,7 +87,7 @@ struct TrustPolicyKey: Command {
             text: options.json
                 ? "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n"
                 : """
-                \(out) is a request for the policy key \(keyID) of \(bundle.trustDomain)
+                Wrote \(out), a signing request for the policy key \(keyID) of \(bundle.trustDomain)
                 The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
                 Then, here: mesh trust policy-key --install mesh-trust.grant
 
@@ -127,7 +127,7 @@ struct TrustPolicyKey: Command {
             text: options.json
                 ? "\(facts)\n"
                 : """
-                this host signs policies of \(bundle.trustDomain) with the key \(keyID), until \(end)
+                This host can now sign policies of \(bundle.trustDomain) with the key \(keyID), until \(end)
                 Test a policy with mesh policy test FILE, and apply it with mesh policy apply FILE.
 
                 """)

@@ -43,7 +43,7 @@ struct TrustRequestCommand: Command {
         }
         return CommandOutput(
             text: """
-                \(out) is a request for host \(name), with the key \(keyID)
+                Wrote \(out), a signing request for host \(name) with the key \(keyID)
                 The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
 
                 """)

@@ -47,7 +47,7 @@ struct TrustRotateAdd: Command {
         try replace(following, root)
         return try options.finishStage(
             "add",
-            "\(bundle.trustDomain) has a second root, \(key.publicKey.keyID.hex); next: mesh trust rotate sign"
+            "added the new root key \(key.publicKey.keyID.hex) to \(bundle.trustDomain); next: mesh trust rotate sign"
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
     }
 
@@ -99,7 +99,7 @@ struct TrustRotateSign: Command {
         return try options.finishStage(
             "sign",
             options.isLocal
-                ? "the issuer's certificate is signed by the new root; next: mesh trust rotate remove"
+                ? "signed this host's issuer certificate with the new root key; next: mesh trust rotate remove"
                 : "mesh trust sign uses the new root from now on. On each host: mesh trust request, sign, install;"
                     + " then here: mesh trust rotate remove", bundle)
     }
@@ -165,7 +165,7 @@ struct TrustRotateRemove: Command {
         unlink(root.oldKeyFile)
         return try options.finishStage(
             "remove",
-            "\(bundle.trustDomain) has one root, \(newest.signingKey.keyID.hex)"
+            "removed the old root key; \(bundle.trustDomain) now trusts only the root key \(newest.signingKey.keyID.hex)"
                 + (options.isLocal ? "" : "; on each host: mesh trust install \(out)"), following)
     }
 }

@@ -75,7 +75,8 @@ struct TrustSign: Command {
         let patterns = contents.names.map(\.description).joined(separator: ", ")
         return CommandOutput(
             text: """
-                \(out) lets host \(spec.host) (key \(spec.issuerKey.keyID.hex)) issue for \(patterns), \(days) days
+                Wrote \(out), which lets host \(spec.host) (key \(spec.issuerKey.keyID.hex)) \
+                issue certificates for \(patterns) for \(days) days
                 On that host: mesh trust install \(out)
 
                 """)
@@ -101,7 +102,8 @@ struct TrustSign: Command {
             text: json
                 ? "\(JSON.object(["grant": .text(out), "key_id": .text(keyID)]))\n"
                 : """
-                \(out) lets the key \(keyID) sign \(`operator` ? "orders" : "policies") of \(bundle.trustDomain), \(days) days
+                Wrote \(out), which lets the key \(keyID) sign \(`operator` ? "deployments" : "policies") \
+                of \(bundle.trustDomain) for \(days) days
                 On its host: mesh trust \(`operator` ? "operator" : "policy")-key --install \(out)
 
                 """)

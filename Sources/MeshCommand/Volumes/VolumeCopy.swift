@@ -41,8 +41,8 @@ struct VolumeCopy: Command {
             "pause_ms": .number(Int(clamping: pause)), "done": .bool(problems.isEmpty),
         ])
         let text =
-            "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
-            + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
+            "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")); the service was "
+            + (pause == 0 ? "not paused" : "paused for \(pause) ms")
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.sanitized(text)) + "\n",
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)

@@ -27,7 +27,7 @@ extension DomainHosts {
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
                 Notices.send(
-                    "mesh: waiting for the first status of \(names.joined(separator: ", "))\n")
+                    "mesh: waiting for the first status report from \(names.joined(separator: ", "))\n")
             }
             return false
         }

@@ -56,7 +56,9 @@ package struct AppliedAlerts {
                 "mesh-runner did not load the alerts in \(source), or another host just changed them",
                 fix: "see mesh alerts; after an upgrade, restart mesh-runner")
         }
-        outcomes.add(alerts: stored.summary)
+        let summary: String = stored.summary
+        outcomes.add(
+            alerts: OutcomeText(receivers.isEmpty ? "disabled" : "will be sent to \(summary)", json: summary))
         let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
         return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
             + stored.unmatchedFilterFindings(runner).map { "warning: alerts: \($0.text); \($0.fix)" }

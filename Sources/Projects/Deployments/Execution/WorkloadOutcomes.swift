@@ -22,9 +22,9 @@ package struct WorkloadOutcomes {
 
     package init() {}
 
-    package mutating func add(alerts outcome: String) {
-        lines.append("alerts: \(Table.sanitized(outcome))\n")
-        alerts = [JSON.Member(key: "alerts", value: .text(outcome))]
+    package mutating func add(alerts outcome: OutcomeText) {
+        lines.append("alerts: \(Table.sanitized(outcome.text))\n")
+        alerts = [JSON.Member(key: "alerts", value: .text(outcome.json))]
     }
 
     /// Records a successful outcome. mesh's internal workloads are skipped, because they serve other workloads and are reported

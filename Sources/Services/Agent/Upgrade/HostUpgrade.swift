@@ -119,7 +119,10 @@ package final class HostUpgrade {
             let runs: Bool = try sidecars[index].replace(
                 waitSeconds: isGoingBack ? 0 : request.waitSeconds,
                 readySeconds: isGoingBack ? RunningSidecar.recoverySeconds : request.readySeconds)
-            reportProgress("\(sidecars[index].name) \(runs ? "is replaced" : "has already stopped")")
+            reportProgress(
+                runs
+                    ? "replaced the sidecar of \(sidecars[index].name)"
+                    : "\(sidecars[index].name) has already stopped")
         case .restoreExecutables: try restoreExecutables()
         case .start(let daemon):
             if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
@@ -199,7 +202,7 @@ package final class HostUpgrade {
                 "\(file.path(in: installation.directory)) was not updated by the installation",
                 fix: "see dpkg --verify mesh")
         }
-        reportProgress("installed in \(installation.directory)")
+        reportProgress("installed the new release in \(installation.directory)")
     }
 
     private func copyOutdatedFiles(from directory: String) throws {

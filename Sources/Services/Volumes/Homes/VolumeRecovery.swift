@@ -184,8 +184,8 @@ package enum VolumeRecovery {
         {
             try group.rehome(on: own, hosts)
             lines.append(
-                "\(group.title) continues with the restored data on \(own), "
-                    + "and \(group.home) sets its previous data aside"
+                "\(group.title) now uses the restored data on \(own), "
+                    + "and \(group.home) will keep its previous data under another name"
             )
             return (lines, true)
         }

@@ -211,7 +211,7 @@ struct SafeguardTests {
                 try a.start(["mesh"] + $0, as: $0[0])
             }
             try await eventually("both to wait: \(commands.map(\.error))") {
-                commands.allSatisfy { $0.error.contains("waiting for the first status of b") }
+                commands.allSatisfy { $0.error.contains("waiting for the first status report from b") }
             }
             try await b.succeed(["mv", runner + ".late", runner])
             try await b.type("apply", try b.sleeper("web"))
