@@ -16,7 +16,7 @@ struct ContainerHook {
     func run() throws(LaunchFailure) -> Never {
         let parent: String = Directories.paths(for: Account.current()).instancesDirectory
         // A restarted container may still have the directory of its previous launch.
-        let running: [String] = FileBytes.names(in: parent).map { parent + "/" + $0 }.filter {
+        let running: [String] = FileBytes.entryNames(inDirectory: parent).map { parent + "/" + $0 }.filter {
             FileBytes.isLocked($0 + "/" + InstanceDirectory.launchName)
         }
         let found: String? =
@@ -35,10 +35,12 @@ struct ContainerHook {
         defer { close(socket) }
         let request: [UInt8] = HTTPMessageHead.encodeRequest(
             method, path, fields: ["Host: sidecar", "Connection: close"])
-        let call: HTTPClient.Call = HTTPClient.call(request, on: socket, milliseconds: 5_000) {
+        let call: HTTPClient.PendingHTTPRequest = HTTPClient.sendRequest(
+            request, on: socket, milliseconds: 5_000
+        ) {
             $0.count > 4_096
         }
-        guard let (head, body) = HTTPMessageHead.split(call.received) else {
+        guard let (head, body) = HTTPMessageHead.splitAtEmptyLine(call.received) else {
             return "\(failure): the sidecar is not responding"
         }
         return HTTPMessageHead(parsing: head).status == 200

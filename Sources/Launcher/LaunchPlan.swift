@@ -69,8 +69,8 @@ struct LaunchPlan {
     ///   - other: the instance ID of a gateway that has started alongside its predecessor.
     func sidecarStart(
         incarnation: UInt64, digest: GrantedExecutable?, current: [UInt8]? = nil, as other: InstanceID? = nil
-    ) -> SidecarStart {
-        SidecarStart(
+    ) -> SidecarStartParameters {
+        SidecarStartParameters(
             configuration: current ?? configuration.encoded(), instance: other ?? instance,
             incarnation: incarnation,
             runtimeDirectory: paths.runtime, stateDirectory: paths.state, configDirectory: paths.config,

@@ -313,7 +313,8 @@ struct LaunchPreparation {
     /// Throws if the launcher is running inside a workload, where the required kernel interfaces and mesh's directories are
     /// unavailable.
     private static func rejectNestedLaunch() throws(LaunchFailure) {
-        guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isConfigured(in: resolver)
+        guard let resolver = FileBytes.read("/etc/resolv.conf"),
+            WorkloadResolvConf.isWorkloadResolvConf(resolver)
         else {
             return
         }

@@ -45,7 +45,7 @@ package enum Launcher {
         case .withdraw: try ContainerHook.withdraw.run()
         case .launch, .dryRun, .printConfiguration: break
         }
-        if let input = try OpenInput.descriptor(for: "") {
+        if let input = try PersistentStandardInput.descriptor(for: "") {
             dup2(input, STDIN_FILENO)
             close(input)
         }
@@ -148,7 +148,7 @@ struct LaunchHandles {
         let (initChannel, initEnd) = try Packet.pair()
         var start: [Int32] = [-1, -1]
         try checked(pipe(&start), "pipe")
-        try checked(Socket.set(.general(SO_PASSCRED), on: initChannel) ? 0 : -1, "SO_PASSCRED")
+        try checked(Socket.set(.socketLevel(SO_PASSCRED), on: initChannel) ? 0 : -1, "SO_PASSCRED")
         self.builderChannel = builderChannel
         self.initChannel = initChannel
         startPipe = start[1]

@@ -35,7 +35,7 @@ package enum MeshProcess {
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) { AlertDelivery.run() }
-        if CommandLine.arguments.dropFirst().first == DeviceEdits.subcommand {
+        if CommandLine.arguments.dropFirst().first == CDIContainerEdits.subcommand {
             DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
         }
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
@@ -91,7 +91,7 @@ struct Mesh: ParsableCommand {
             Exit codes: 0 success; 1 failure or negative result; 2 invalid config file;
             64 usage error.
             """,
-        version: Release.version,
+        version: MeshRelease.version,
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,

@@ -109,7 +109,7 @@ struct Reload: Command {
         }
         let flags = instance.flags
         var merged = compiled.merged(instance.configuration)
-        flags.apply(&merged)
+        flags.apply(to: &merged)
         if flags.givesCommand, let running = instance.configuration { merged.command = running.command }
         if let contradiction = merged.contradictions().first {
             throw CommandError(

@@ -102,7 +102,7 @@ extension CompletionKind {
     static var workloads: CompletionKind {
         .custom { _, _, _ in
             let directory = MeshPaths.current().instancesDirectory
-            let names = FileBytes.names(in: directory).compactMap { entry -> String? in
+            let names = FileBytes.entryNames(inDirectory: directory).compactMap { entry -> String? in
                 Instance(directory: directory + "/" + entry, status: .failure(.gone)).configuration?.workload
                     .name
             }

@@ -10,6 +10,7 @@ struct Version: Command {
     func makeOutput() -> CommandOutput {
         CommandOutput(
             text: json
-                ? "\(JSON.object(["version": .text(Release.version)]))\n" : "mesh \(Release.version)\n")
+                ? "\(JSON.object(["version": .text(MeshRelease.version)]))\n"
+                : "mesh \(MeshRelease.version)\n")
     }
 }

@@ -25,11 +25,11 @@ struct Whois: Command {
     @OptionGroup var options: ReportOptions
 
     /// The argument without a port, because programs usually log addresses with their ports.
-    private var subject: String { NetworkLiteral.isAddress(given) ? given : Whois.host(given) ?? given }
+    private var subject: String { NetworkAddressSyntax.isAddress(given) ? given : Whois.host(given) ?? given }
 
     func makeOutput() throws -> CommandOutput {
         let instances = try Instance.all(in: options.directories.paths)
-        let isAddress = NetworkLiteral.isAddress(subject)
+        let isAddress = NetworkAddressSyntax.isAddress(subject)
         let isFlow =
             (4...32).contains(subject.utf8.count) && subject.allSatisfy { $0.isASCII && $0.isHexDigit }
         guard isAddress || isFlow else {
@@ -104,7 +104,8 @@ struct Whois: Command {
     /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
     private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
         guard let number = instances.lazy.compactMap({ $0.meshAddress(address) }).first else { return [] }
-        return (AddressBook(options.directories.paths)?.holders(at: number) ?? []).compactMap { holder in
+        return (VirtualAddressDirectory(options.directories.paths)?.owners(of: number) ?? []).compactMap {
+            holder in
             holder.label.map { label in
                 (
                     "\(subject) is \(holder)",

@@ -18,7 +18,7 @@ extension Confinement {
     private static let lowPorts: UInt64 = 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
     package static func enterAsSidecar() -> [SystemError] {
-        enter(keeping: sidecarCapabilities, sidecarCalls)
+        confineProcess(keepingCapabilities: sidecarCapabilities, allowing: sidecarCalls)
     }
 
     /// Drops the capability to switch namespaces, on a thread that stays in its network namespace. That thread creates sockets,

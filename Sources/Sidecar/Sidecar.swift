@@ -21,9 +21,9 @@ package enum Sidecar {
         if arguments.first == UserSpaceStackProcess.subcommand {
             exit(UserSpaceStackProcess.run(Array(arguments.dropFirst())))
         }
-        if arguments.first == ScriptLaunch.subcommand { exit(ScriptProcess.run()) }
-        if arguments.first == StateLaunch.subcommand { exit(StateProcess.run()) }
-        if arguments.first == HTTPLaunch.subcommand { HTTPProcess.run() }
+        if arguments.first == ScriptProcessInterface.subcommand { exit(ScriptProcess.run()) }
+        if arguments.first == StateProcessInterface.subcommand { exit(StateProcess.run()) }
+        if arguments.first == HTTPProcessInterface.subcommand { HTTPProcess.run() }
         sendProtocolLevel()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
@@ -68,7 +68,7 @@ package enum Sidecar {
     }
 
     /// Receives the launcher's start message. Returns nil if the launcher has exited, or the descriptor isn't a launcher's socket.
-    private static func receiveStart() -> SidecarStart? {
+    private static func receiveStart() -> SidecarStartParameters? {
         var count = 0
         var sender: pid_t = 0
         var received = 0
@@ -108,7 +108,7 @@ package enum Sidecar {
         _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
 
-    private static func logger(for launch: SidecarStart) -> Logger {
+    private static func logger(for launch: SidecarStartParameters) -> Logger {
         let level = getenv("MESH_LOG_LEVEL").flatMap { Logger.Level(rawValue: String(cString: $0)) }
         let directory = MeshPaths(
             runtime: launch.runtimeDirectory, state: launch.stateDirectory, config: launch.configDirectory,

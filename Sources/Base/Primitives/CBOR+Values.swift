@@ -34,7 +34,7 @@ extension CBORFields {
     }
 
     /// Returns the entries of a map field that `parse` accepts, skipping the rest. Empty if the field is missing or has another type.
-    package func parsableMembers<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
+    package func parsableMapEntries<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
         self[key]?.asMembers?.compactMapValues(parse) ?? [:]
     }
 }
@@ -50,7 +50,7 @@ extension CBOR {
 
     /// Encodes a dictionary as a map with text keys.
     @specialized(where T == String)
-    package static func members<T>(_ members: [String: T], as item: (T) -> CBOR) -> CBOR {
+    package static func textKeyedMap<T>(_ members: [String: T], as item: (T) -> CBOR) -> CBOR {
         .map(members.map { Pair(.text($0), item($1)) })
     }
 }

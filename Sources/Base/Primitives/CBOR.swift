@@ -120,7 +120,7 @@ extension CBOR {
     /// Reads exactly one item that fills `bytes`, in its canonical encoding.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         var reader = CBORReader(bytes: bytes)
-        self = try reader.item(depth: 0)
+        self = try reader.readItem(depth: 0)
         guard reader.offset == bytes.count else { throw .trailingBytes(at: reader.offset) }
     }
 }
@@ -129,11 +129,11 @@ private struct CBORReader {
     let bytes: [UInt8]
     var offset = 0
 
-    mutating func item(depth: Int) throws(CBORError) -> CBOR {
+    mutating func readItem(depth: Int) throws(CBORError) -> CBOR {
         guard depth <= Limits.cborDepthMaximum else { throw .tooDeep(at: offset) }
         let start = offset
         let first = try readByte()
-        if first >> 5 == 7 { return try simpleValue(first, at: start) }
+        if first >> 5 == 7 { return try decodeSimpleValue(first, at: start) }
         let value = try readArgument(first & 0x1F, at: start)
         switch first >> 5 {
         case 0: return .unsigned(value)
@@ -144,13 +144,13 @@ private struct CBORReader {
                 throw .notCanonical(at: start)
             }
             return .text(text)
-        case 4: return .array(try array(count: value, depth: depth))
-        case 5: return .map(try map(count: value, depth: depth))
+        case 4: return .array(try readArray(count: value, depth: depth))
+        case 5: return .map(try readMap(count: value, depth: depth))
         default: throw .unsupported(at: start)
         }
     }
 
-    private func simpleValue(_ first: UInt8, at start: Int) throws(CBORError) -> CBOR {
+    private func decodeSimpleValue(_ first: UInt8, at start: Int) throws(CBORError) -> CBOR {
         switch first {
         case 0xF4: return .bool(false)
         case 0xF5: return .bool(true)
@@ -159,29 +159,29 @@ private struct CBORReader {
         }
     }
 
-    private mutating func array(count: UInt64, depth: Int) throws(CBORError) -> [CBOR] {
+    private mutating func readArray(count: UInt64, depth: Int) throws(CBORError) -> [CBOR] {
         // Each item needs at least one byte, so a count above the number of remaining bytes is invalid.
         guard count <= UInt64(bytes.count - offset) else { throw .truncated(at: offset) }
         var items: [CBOR] = []
         items.reserveCapacity(Int(count))
-        for _ in 0..<count { items.append(try item(depth: depth + 1)) }
+        for _ in 0..<count { items.append(try readItem(depth: depth + 1)) }
         return items
     }
 
-    private mutating func map(count: UInt64, depth: Int) throws(CBORError) -> [CBOR.Pair] {
+    private mutating func readMap(count: UInt64, depth: Int) throws(CBORError) -> [CBOR.Pair] {
         guard count <= UInt64(bytes.count - offset) / 2 else { throw .truncated(at: offset) }
         var pairs: [CBOR.Pair] = []
         pairs.reserveCapacity(Int(count))
         var previous: ArraySlice<UInt8>?
         for _ in 0..<count {
             let start = offset
-            let key = try item(depth: depth + 1)
+            let key = try readItem(depth: depth + 1)
             let encoded = bytes[start..<offset]
             if let previous, !previous.lexicographicallyPrecedes(encoded) {
                 throw .notCanonical(at: start)
             }
             previous = encoded
-            pairs.append(CBOR.Pair(key, try item(depth: depth + 1)))
+            pairs.append(CBOR.Pair(key, try readItem(depth: depth + 1)))
         }
         return pairs
     }

@@ -41,7 +41,7 @@ package struct CBORFields: Sendable {
     }
 
     /// Reads a message: an array that begins with the number of its kind. Field 0 follows the kind.
-    package static func message(
+    package static func decodeMessage(
         _ item: CBOR?, of structure: String = "message"
     ) throws(CBORError) -> (kind: UInt64, fields: CBORFields) {
         var fields = try CBORFields(array: item, of: structure)
@@ -51,11 +51,11 @@ package struct CBORFields: Sendable {
     }
 
     /// Reads an encoded message of at most `maximum` bytes.
-    package static func message(
+    package static func decodeMessage(
         _ bytes: [UInt8], of structure: String = "message", maximum: Int = .max
     ) throws(CBORError) -> (kind: UInt64, fields: CBORFields) {
         guard bytes.count <= maximum else { throw .unexpected(field: structure) }
-        return try message(CBOR(canonical: bytes), of: structure)
+        return try decodeMessage(CBOR(canonical: bytes), of: structure)
     }
 
     /// The fields as a CBOR map.
@@ -86,7 +86,7 @@ package struct CBORFields: Sendable {
         .unexpected(field: name ?? structure)
     }
 
-    private func required<T>(_ value: T?, _ name: String?) throws(CBORError) -> T {
+    private func unwrapRequired<T>(_ value: T?, _ name: String?) throws(CBORError) -> T {
         guard let value else { throw invalidFieldError(name) }
         return value
     }
@@ -96,7 +96,7 @@ package struct CBORFields: Sendable {
 
 extension CBORFields {
     package func unsigned(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> UInt64 {
-        try required(self[key]?.asUnsigned, name)
+        try unwrapRequired(self[key]?.asUnsigned, name)
     }
 
     package func unsigned(_ key: UInt64, _ name: String? = nil, in range: ClosedRange<UInt64>)
@@ -123,20 +123,20 @@ extension CBORFields {
     package func integer<T: FixedWidthInteger>(
         _ key: UInt64, _ name: String? = nil, as type: T.Type = T.self
     ) throws(CBORError) -> T {
-        try required(T(exactly: unsigned(key, name)), name)
+        try unwrapRequired(T(exactly: unsigned(key, name)), name)
     }
 
     /// Reads a signed integer that was encoded with `CBOR.bitPattern`.
-    package func bitPattern(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> Int32 {
+    package func int32FromBitPattern(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> Int32 {
         Int32(bitPattern: try integer(key, name))
     }
 
     package func port(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> UInt16 {
-        try required(self[key]?.asPort, name)
+        try unwrapRequired(self[key]?.asPort, name)
     }
 
     package func wallTime(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> WallTime {
-        try required(self[key]?.asWallTime, name)
+        try unwrapRequired(self[key]?.asWallTime, name)
     }
 
     /// Reads a duration that is encoded in milliseconds, and must not exceed `maximum`.
@@ -147,7 +147,7 @@ extension CBORFields {
     }
 
     package func bool(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> Bool {
-        try required(self[key]?.asBool, name)
+        try unwrapRequired(self[key]?.asBool, name)
     }
 
     /// Returns whether the field is the Boolean true. Returns false if it is missing or has another type.
@@ -156,7 +156,7 @@ extension CBORFields {
     /// Reads an enum case from its integer raw value.
     package func enumCase<T: RawRepresentable>(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> T
     where T.RawValue: FixedWidthInteger {
-        try required(T(rawValue: integer(key, name)), name)
+        try unwrapRequired(T(rawValue: integer(key, name)), name)
     }
 }
 
@@ -175,14 +175,14 @@ extension CBORFields {
     package func text<T>(_ key: UInt64, _ name: String? = nil, as parse: (String) throws -> T?)
         throws(CBORError) -> T
     {
-        try required(try? parse(text(key, name)), name)
+        try unwrapRequired(try? parse(text(key, name)), name)
     }
 
     /// Reads an enum case from its string raw value.
     package func enumCase<T: RawRepresentable<String>>(_ key: UInt64, _ name: String? = nil) throws(CBORError)
         -> T
     {
-        try required(T(rawValue: text(key, name)), name)
+        try unwrapRequired(T(rawValue: text(key, name)), name)
     }
 
     /// Reads a byte string of at most `maximum` bytes, which must have exactly `count` bytes if `count` is given.
@@ -199,7 +199,7 @@ extension CBORFields {
     package func bytes<T>(_ key: UInt64, _ name: String? = nil, as parse: ([UInt8]) throws -> T?)
         throws(CBORError) -> T
     {
-        try required(try? parse(bytes(key, name)), name)
+        try unwrapRequired(try? parse(bytes(key, name)), name)
     }
 }
 
@@ -208,7 +208,7 @@ extension CBORFields {
 extension CBORFields {
     /// Returns a required field of any type, for decoding a nested structure.
     package func item(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> CBOR {
-        try required(self[key], name)
+        try unwrapRequired(self[key], name)
     }
 
     /// Decodes a nested structure with `read`, or returns nil if the field is null or missing.
@@ -238,7 +238,7 @@ extension CBORFields {
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) throws -> T?
     ) throws(CBORError) -> [T] {
         try array(key, name, atMost: maximum).map { (item) throws(CBORError) in
-            try required(try? parse(item), name)
+            try unwrapRequired(try? parse(item), name)
         }
     }
 
@@ -261,14 +261,14 @@ extension CBORFields {
 
     /// Reads a map with text keys, and converts each value with `parse`. Throws if any value is rejected.
     @specialized(where T == String)
-    package func members<T>(
+    package func textKeyedMap<T>(
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) -> T?
     ) throws(CBORError) -> [String: T] {
         guard case .map(let pairs)? = self[key], pairs.count <= maximum else { throw invalidFieldError(name) }
         var members: [String: T] = [:]
         for pair in pairs {
-            let value: T = try required(parse(pair.value), name)
-            members[try required(pair.key.asText, name)] = value
+            let value: T = try unwrapRequired(parse(pair.value), name)
+            members[try unwrapRequired(pair.key.asText, name)] = value
         }
         return members
     }

@@ -11,7 +11,7 @@ package enum CRC32C {
             var index = 0
             while index &+ 8 <= bytes.count {
                 let word = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: index, as: UInt64.self))
-                crc = slice(word ^ UInt64(crc), tables)
+                crc = processEightBytes(word ^ UInt64(crc), tables)
                 index &+= 8
             }
             while index < bytes.count {
@@ -27,7 +27,7 @@ package enum CRC32C {
     }
 
     /// Processes eight bytes. `tables` holds the eight lookup tables concatenated, starting with the ordinary single-byte table.
-    private static func slice(_ word: UInt64, _ tables: UnsafeBufferPointer<UInt32>) -> UInt32 {
+    private static func processEightBytes(_ word: UInt64, _ tables: UnsafeBufferPointer<UInt32>) -> UInt32 {
         let low = tables[1792 &+ Int(word & 255)] ^ tables[1536 &+ Int(word >> 8 & 255)]
         let second = tables[1280 &+ Int(word >> 16 & 255)] ^ tables[1024 &+ Int(word >> 24 & 255)]
         let third = tables[768 &+ Int(word >> 32 & 255)] ^ tables[512 &+ Int(word >> 40 & 255)]

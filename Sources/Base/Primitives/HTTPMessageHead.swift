@@ -46,7 +46,7 @@ package struct HTTPMessageHead: Equatable, Sendable {
     /// Splits a message at its first empty line. Returns nil if that line hasn't arrived yet.
     ///
     /// - Parameter searched: the number of bytes that an earlier call has already scanned.
-    package static func split(_ bytes: [UInt8], searched: Int = 0) -> Parts? {
+    package static func splitAtEmptyLine(_ bytes: [UInt8], alreadyScanned searched: Int = 0) -> Parts? {
         let ends: [[UInt8]] = [[13, 10, 13, 10], [10, 10]]
         for index in bytes.indices.dropFirst(max(0, searched - 3)) where bytes[index] <= 13 {
             guard let end = ends.first(where: { bytes[index...].starts(with: $0) }) else { continue }

@@ -9,17 +9,17 @@ extension WallTime {
         let seconds = ofDay / 1000
         return String(unsafeUninitializedCapacity: 24) { text in
             var count = 0
-            func add(_ number: Int64, digits: Int, _ mark: Unicode.Scalar) {
+            func appendField(_ number: Int64, digits: Int, _ mark: Unicode.Scalar) {
                 count = number.magnitude.writeDigits(into: text, at: count, width: digits) + 1
                 text[count - 1] = UInt8(ascii: mark)
             }
-            add(year, digits: 4, "-")
-            add(month, digits: 2, "-")
-            add(day, digits: 2, "T")
-            add(seconds / 3600, digits: 2, ":")
-            add(seconds / 60 % 60, digits: 2, ":")
-            add(seconds % 60, digits: 2, ".")
-            add(ofDay % 1000, digits: 3, "Z")
+            appendField(year, digits: 4, "-")
+            appendField(month, digits: 2, "-")
+            appendField(day, digits: 2, "T")
+            appendField(seconds / 3600, digits: 2, ":")
+            appendField(seconds / 60 % 60, digits: 2, ":")
+            appendField(seconds % 60, digits: 2, ".")
+            appendField(ofDay % 1000, digits: 3, "Z")
             return count
         }
     }
@@ -51,11 +51,11 @@ extension WallTime {
         guard bytes.count >= 20, bytes.last == UInt8(ascii: "Z"), bytes[4] == UInt8(ascii: "-"),
             bytes[7] == UInt8(ascii: "-"), bytes[10] == UInt8(ascii: "T")
         else { return nil }
-        func number(_ range: Range<Int>) -> Int? {
+        func integer(_ range: Range<Int>) -> Int? {
             Int(String(decoding: bytes[range], as: UTF8.self)).flatMap { $0 >= 0 ? $0 : nil }
         }
-        guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10),
-            let hour = number(11..<13), let minute = number(14..<16), let second = number(17..<19),
+        guard let year = integer(0..<4), let month = integer(5..<7), let day = integer(8..<10),
+            let hour = integer(11..<13), let minute = integer(14..<16), let second = integer(17..<19),
             (1...12).contains(month), (1...31).contains(day)
         else { return nil }
         // Convert the date to days since 1970, starting years in March so that the leap day comes last.

@@ -17,7 +17,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
     /// The earliest deadline.
     @inlinable public var next: Time? {
         mutating get {
-            dropStale()
+            dropStaleEntries()
             return heap.first?.time
         }
     }
@@ -27,7 +27,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
         mayBeStale = mayBeStale || heap.first?.name == name
         heap.append((time, name))
         siftUp(heap.count - 1)
-        if heap.count > 64, heap.count > deadlines.count * 4 { rebuild() }
+        if heap.count > 64, heap.count > deadlines.count * 4 { rebuildHeap() }
     }
 
     @inlinable public mutating func remove(_ name: Name) {
@@ -36,7 +36,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
 
     /// Removes and returns the name with the earliest deadline, or returns nil if no deadline is at or before `now`.
     @inlinable public mutating func popDue(at now: Time) -> Name? {
-        dropStale()
+        dropStaleEntries()
         guard let first = heap.first, first.time <= now else { return nil }
         removeFirst()
         deadlines[first.name] = nil
@@ -44,13 +44,13 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
         return first.name
     }
 
-    @inlinable mutating func dropStale() {
+    @inlinable mutating func dropStaleEntries() {
         guard mayBeStale else { return }
         mayBeStale = false
         while let first = heap.first, deadlines[first.name] != first.time { removeFirst() }
     }
 
-    @inlinable mutating func rebuild() {
+    @inlinable mutating func rebuildHeap() {
         heap = deadlines.map { ($0.value, $0.key) }.sorted { $0.0 < $1.0 }
     }
 

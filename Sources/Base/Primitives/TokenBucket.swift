@@ -15,8 +15,8 @@ package struct TokenBucket: Sendable {
     }
 
     /// Consumes one token. Returns false if none is left.
-    package mutating func take(at now: MonotonicTime) -> Bool {
-        fill(at: now)
+    package mutating func tryTakeToken(at now: MonotonicTime) -> Bool {
+        refill(at: now)
         guard left > 0 else { return false }
         left -= 1
         return true
@@ -24,11 +24,11 @@ package struct TokenBucket: Sendable {
 
     package func isFull(at now: MonotonicTime) -> Bool {
         var copy = self
-        copy.fill(at: now)
+        copy.refill(at: now)
         return copy.left >= burst
     }
 
-    private mutating func fill(at now: MonotonicTime) {
+    private mutating func refill(at now: MonotonicTime) {
         guard let since = filledAt else {
             filledAt = now
             return

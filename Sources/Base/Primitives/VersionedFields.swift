@@ -24,7 +24,7 @@ package struct StructureVersion: Hashable, Sendable {
 }
 
 package struct VersionedFields: Sendable {
-    package enum Key {
+    package enum FieldKey {
         package static let version: UInt64 = 0
         package static let minimumReader: UInt64 = 1
     }
@@ -45,8 +45,8 @@ package struct VersionedFields: Sendable {
         self.version = version
         self.unknown = unknown
         known = CBORFields()
-        known[Key.version] = .unsigned(version.writer)
-        known[Key.minimumReader] = .unsigned(version.minimumReader)
+        known[FieldKey.version] = .unsigned(version.writer)
+        known[FieldKey.minimumReader] = .unsigned(version.minimumReader)
     }
 
     /// Decodes the map, and checks its version and unknown fields.
@@ -62,8 +62,8 @@ package struct VersionedFields: Sendable {
         do {
             fields = try CBORFields(try CBOR(canonical: bytes), of: structure)
             version = StructureVersion(
-                writer: try fields.unsigned(Key.version, "version"),
-                minimumReader: try fields.unsigned(Key.minimumReader, "minimum reader"))
+                writer: try fields.unsigned(FieldKey.version, "version"),
+                minimumReader: try fields.unsigned(FieldKey.minimumReader, "minimum reader"))
         } catch { throw .malformed(error) }
         guard version.minimumReader <= StructureVersion.current else {
             throw .needsReader(version: version.minimumReader)
@@ -73,7 +73,7 @@ package struct VersionedFields: Sendable {
             guard case .unsigned(let key) = pair.key else {
                 throw .malformed(.unexpected(field: "key of \(structure)"))
             }
-            if key <= Key.minimumReader || keys.contains(key) || later.contains(key) { continue }
+            if key <= FieldKey.minimumReader || keys.contains(key) || later.contains(key) { continue }
             guard key >= 64, key % 2 == 0 else { throw .unknownCriticalField(key) }
             unknown.append(pair)
         }

@@ -48,7 +48,7 @@ extension ChildProcess {
     ) -> Never {
         _ = mesh_close_range(3, .max)
         resetSignals()
-        execve(words[0], CStrings(words).pointers, environment)
+        execve(words[0], CStringArray(words).pointers, environment)
         _exit(127)
     }
 }

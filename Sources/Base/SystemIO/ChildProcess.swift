@@ -12,7 +12,7 @@ package struct ChildProcess {
     }
 
     /// The child's process group, which determines whether signals from the terminal reach it.
-    package enum Group {
+    package enum ProcessGroup {
         case inherited
         case own
         case ownSession
@@ -24,7 +24,7 @@ package struct ChildProcess {
     /// The child's environment variables; nil to inherit this process's environment.
     package var variables: [String]?
     package var descriptors: [DescriptorAction]
-    package var group = Group.inherited
+    package var group = ProcessGroup.inherited
     /// Whether the child starts with an empty signal mask, instead of inheriting this process's blocked signals.
     package var unblocksSignals = false
 
@@ -56,8 +56,8 @@ package struct ChildProcess {
             group == .own ? POSIX_SPAWN_SETPGROUP : group == .ownSession ? ChildProcess.newSession : 0
         posix_spawnattr_setflags(
             &attributes, Int16(grouping | (unblocksSignals ? POSIX_SPAWN_SETSIGMASK : 0)))
-        let arguments = CStrings(words)
-        let own = variables.map { CStrings($0) }
+        let arguments = CStringArray(words)
+        let own = variables.map { CStringArray($0) }
         var process: pid_t = 0
         let code = posix_spawnp(
             &process, program ?? words[0], &actions, &attributes, arguments.pointers,
@@ -90,7 +90,7 @@ package struct ChildProcess {
 
     /// Runs the program until it exits, and returns its wait status and standard output, or nil if it can't be started. The
     /// output pipe is closed after `limit` bytes.
-    package func output(upTo limit: Int) -> (status: Int32, bytes: [UInt8])? {
+    package func runCapturingOutput(upTo limit: Int) -> (status: Int32, bytes: [UInt8])? {
         guard let (process, pipe) = spawn(piping: STDOUT_FILENO) else { return nil }
         let bytes: [UInt8] = FileBytes.read(pipe, upTo: limit) ?? []
         close(pipe)
@@ -103,7 +103,7 @@ package struct ChildProcess {
     ///
     /// - Parameter unknown: the result if there is no such child, as when SIGCHLD is ignored.
     @discardableResult
-    package static func wait(for process: pid_t, unknown: Int32 = 0) -> Int32 {
+    package static func wait(for process: pid_t, statusIfNoChild unknown: Int32 = 0) -> Int32 {
         var status: Int32 = unknown
         while waitpid(process, &status, 0) < 0, errno == EINTR {}
         return status

@@ -5,29 +5,32 @@ package enum Directory {
     ///
     /// - Returns: false if the path already existed.
     @discardableResult
-    package static func make(_ path: String, mode: mode_t = 0o700, parentMode: mode_t) throws(FileError)
+    package static func createWithParents(_ path: String, mode: mode_t = 0o700, parentMode: mode_t)
+        throws(FileError)
         -> Bool
     {
-        if let isNew = try? makeSingleDirectory(path, mode: mode) { return isNew }
+        if let isNew = try? createSingleDirectory(path, mode: mode) { return isNew }
         for part in path.split(separator: "/").dropLast() {
-            _ = try makeSingleDirectory(String(path[..<part.endIndex]), mode: parentMode)
+            _ = try createSingleDirectory(String(path[..<part.endIndex]), mode: parentMode)
         }
-        return try makeSingleDirectory(path, mode: mode)
+        return try createSingleDirectory(path, mode: mode)
     }
 
     /// Creates a directory and its missing parents with exactly this mode, and syncs the new ones to disk.
-    package static func makeDurably(_ path: String, mode: mode_t = 0o700) throws(FileError) {
+    package static func createDurably(_ path: String, mode: mode_t = 0o700) throws(FileError) {
         for part in path.split(separator: "/") {
             let directory: String = String(path[..<part.endIndex])
-            guard try makeSingleDirectory(directory, mode: mode) else { continue }
+            guard try createSingleDirectory(directory, mode: mode) else { continue }
             chmod(directory, mode)
-            guard Durable.sync(directory) || errno == EINVAL, Durable.syncDirectoryEntry(directory) else {
+            guard DurableFileOperations.sync(directory) || errno == EINVAL,
+                DurableFileOperations.syncDirectoryEntry(directory)
+            else {
                 throw FileError(directory, call: "fsync")
             }
         }
     }
 
-    private static func makeSingleDirectory(_ path: String, mode: mode_t) throws(FileError) -> Bool {
+    private static func createSingleDirectory(_ path: String, mode: mode_t) throws(FileError) -> Bool {
         if mkdir(path, mode) == 0 { return true }
         let code: Int32 = errno
         // Also accept a path that exists despite another error, because some file systems report a write error before they look
@@ -38,7 +41,7 @@ package enum Directory {
 
     /// Syncs a directory, so that the names of its new and renamed files are on disk.
     package static func sync(_ path: String) throws(FileError) {
-        guard Durable.sync(path) else { throw FileError(path, call: "fsync") }
+        guard DurableFileOperations.sync(path) else { throw FileError(path, call: "fsync") }
     }
 
     /// Returns the parent directory of an absolute path.

@@ -1,6 +1,6 @@
 // Sends this process a signal when directory entries change, using F_NOTIFY of fcntl(2).
 //
-// `ChangeSignal` does the same with inotify, but a user has only 128 inotify instances by default. So processes that run once per
+// `FileChangeWatcher` does the same with inotify, but a user has only 128 inotify instances by default. So processes that run once per
 // workload use this type instead.
 
 import CLinuxShims
@@ -28,7 +28,9 @@ package struct DirectoryChangeNotifier {
     package init(signal: Int32) { self.signal = signal }
 
     /// Returns whether `received` is this notifier's signal and came from the kernel, rather than from kill(2).
-    package func matches(_ received: mesh_signal) -> Bool { received.number == signal && received.code > 0 }
+    package func isDirectoryNotification(_ received: mesh_signal) -> Bool {
+        received.number == signal && received.code > 0
+    }
 
     /// Starts watching a directory, unless it is missing or unreadable. Call this before reading the directory's entries.
     package mutating func watch(_ path: String, for events: Events) {
@@ -40,7 +42,7 @@ package struct DirectoryChangeNotifier {
         }
     }
 
-    package mutating func removeAll() {
+    package mutating func stopWatchingAll() {
         for directory in directories { close(directory) }
         directories = []
     }

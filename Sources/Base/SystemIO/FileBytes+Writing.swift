@@ -31,7 +31,8 @@ extension FileBytes {
         draft: String? = nil, prepare: (Int32) -> Bool = { _ in true }
     ) throws(FileError) {
         do {
-            let draft: DraftFile = try DraftFile(named: draft ?? path + draftSuffix, mode: mode)
+            let draft: LockedTemporaryFile = try LockedTemporaryFile(
+                named: draft ?? path + draftSuffix, mode: mode)
             defer { close(draft.descriptor) }
             try writeNewFile(
                 draft.descriptor, at: draft.path, with: bytes, isDurable: isDurable, prepare: prepare)
@@ -41,7 +42,9 @@ extension FileBytes {
                 throw error
             }
         }
-        guard !isDurable || Durable.syncDirectoryEntry(path) else { throw FileError(path, call: "fsync") }
+        guard !isDurable || DurableFileOperations.syncDirectoryEntry(path) else {
+            throw FileError(path, call: "fsync")
+        }
     }
 
     /// Writes a new file's content, and removes the file if that fails.
@@ -96,7 +99,9 @@ extension FileBytes {
 
     /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte. Stopping a workload
     /// changes one byte of its stored order.
-    package static func update(_ path: String, with bytes: [UInt8], isDurable: Bool) throws(FileError) {
+    package static func updateIfChanged(_ path: String, with bytes: [UInt8], isDurable: Bool)
+        throws(FileError)
+    {
         let former: [UInt8]? = read(path, limit: bytes.count, followsLink: false)
         guard former != bytes else { return }
         if let former, former.count == bytes.count {

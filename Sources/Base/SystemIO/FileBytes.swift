@@ -15,7 +15,7 @@ package enum FileBytes {
     }
 
     /// Returns a file's text, or nil if the file can't be read, exceeds 1 MiB, or isn't UTF-8.
-    package static func text(_ path: String) -> String? {
+    package static func readText(_ path: String) -> String? {
         read(path).flatMap { String(validating: $0, as: UTF8.self) }
     }
 
@@ -34,7 +34,7 @@ package enum FileBytes {
     }
 
     /// Returns the sorted names of a directory's entries, or an empty array if it can't be read.
-    package static func names(in path: String) -> [String] {
+    package static func entryNames(inDirectory path: String) -> [String] {
         guard let directory = opendir(path) else { return [] }
         defer { closedir(directory) }
         var names: [String] = []

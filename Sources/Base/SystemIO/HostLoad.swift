@@ -5,15 +5,15 @@ import Glibc
 package enum HostLoad {
     /// A note about the overload, to include in timeout errors; nil unless this host is overloaded.
     package static var overloadNote: String? {
-        remark(
-            loadAverage: FileBytes.text("/proc/loadavg") ?? "",
+        overloadMessage(
+            loadAverage: FileBytes.readText("/proc/loadavg") ?? "",
             processors: sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     }
 
     /// Returns a note about overload if the load is at least three times the number of processors, and otherwise nil.
     ///
     /// - Parameter loadAverage: the content of /proc/loadavg.
-    package static func remark(loadAverage: String, processors: Int) -> String? {
+    package static func overloadMessage(loadAverage: String, processors: Int) -> String? {
         // Parse only the integer part of the one-minute load average, which is precise enough.
         guard let load = Int(loadAverage.prefix { $0.isNumber }), processors > 0, load >= 3 * processors
         else {

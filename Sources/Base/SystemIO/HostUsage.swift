@@ -7,8 +7,8 @@ package struct HostUsage {
     package private(set) var diskFree: UInt64 = 0
     package private(set) var diskTotal: UInt64 = 0
     /// The first 128 bytes of /proc/meminfo and of /proc/pressure/memory.
-    package let memory = HostUsage.text("/proc/meminfo")
-    package let stalls = HostUsage.text("/proc/pressure/memory")
+    package let memory = HostUsage.readFileStart("/proc/meminfo")
+    package let stalls = HostUsage.readFileStart("/proc/pressure/memory")
 
     /// Reads the current statistics.
     ///
@@ -23,7 +23,7 @@ package struct HostUsage {
     package static var processors: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
 
     /// The one-minute load average.
-    package static var load: Double { Double(text("/proc/loadavg").prefix { $0 != " " }) ?? 0 }
+    package static var load: Double { Double(readFileStart("/proc/loadavg").prefix { $0 != " " }) ?? 0 }
 
     package static var machineName: String {
         var name = [CChar](repeating: 0, count: 256)
@@ -31,7 +31,7 @@ package struct HostUsage {
         return String(decoding: name.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
     }
 
-    private static func text(_ path: String) -> String {
+    private static func readFileStart(_ path: String) -> String {
         String(decoding: (FileBytes.read(path, limit: 8_192) ?? []).prefix(128), as: UTF8.self)
     }
 }

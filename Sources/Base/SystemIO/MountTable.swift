@@ -25,15 +25,18 @@ package enum MountTable {
             guard let end = fields.firstIndex(of: [UInt8(ascii: "-")]), end > 4, fields.count > end + 3 else {
                 return nil
             }
-            func text(_ index: Int) -> String { String(decoding: unescaped(fields[index]), as: UTF8.self) }
+            func fieldText(_ index: Int) -> String {
+                String(decoding: unescaped(fields[index]), as: UTF8.self)
+            }
             return Entry(
-                id: text(0), device: text(2), root: text(3), point: text(4), type: text(end + 1),
-                options: text(end + 3))
+                id: fieldText(0), device: fieldText(2), root: fieldText(3), point: fieldText(4),
+                type: fieldText(end + 1),
+                options: fieldText(end + 3))
         }
     }
 
     /// Returns the mount points at and below `path`, with that prefix removed. `path` must not contain symbolic links.
-    package static func points(within path: String) -> [String] {
+    package static func mountPoints(within path: String) -> [String] {
         let prefix: String = path.hasSuffix("/") ? path : path + "/"
         return Set(current().map(\.point).filter { $0 == path || $0.hasPrefix(prefix) }).sorted().map {
             String($0.dropFirst(path.count))

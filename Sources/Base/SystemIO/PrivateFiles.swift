@@ -18,7 +18,7 @@ extension FileBytes {
         defer { close(file) }
         var status = stat()
         guard fstat(file, &status) == 0 else { throw FileError(path, call: "fstat") }
-        try checkPrivate(path, status, kind: S_IFREG, isSecret: isSecret)
+        try checkOwnershipAndMode(path, status, kind: S_IFREG, isSecret: isSecret)
         guard status.st_size <= limit else {
             throw FileError(
                 path, "file too large: \(status.st_size) bytes (limit \(limit))",
@@ -35,10 +35,10 @@ extension Directory {
     /// Creates a directory and its missing parents, all with `mode`, and checks that this user owns it and no other user can
     /// write to it.
     package static func makePrivate(_ path: String, mode: mode_t = 0o700) throws(FileError) {
-        try make(path, mode: mode, parentMode: mode)
+        try createWithParents(path, mode: mode, parentMode: mode)
         var status = stat()
         guard lstat(path, &status) == 0 else { throw FileError(path, call: "lstat") }
-        try checkPrivate(path, status, kind: S_IFDIR, isSecret: false)
+        try checkOwnershipAndMode(path, status, kind: S_IFDIR, isSecret: false)
     }
 
     /// Returns whether `path` is a directory (not a symbolic link) that belongs to `owner` and that no other user can write to.
@@ -49,7 +49,7 @@ extension Directory {
     }
 }
 
-private func checkPrivate(
+private func checkOwnershipAndMode(
     _ path: String, _ status: stat, kind: mode_t, isSecret: Bool
 ) throws(FileError) {
     guard status.st_mode & S_IFMT == kind else {

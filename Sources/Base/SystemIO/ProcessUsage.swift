@@ -21,36 +21,39 @@ package struct ProcessUsage: Hashable {
     ///   kernel walk all pages.
     package init(below launch: pid_t, isExact: Bool = false) {
         for child in ProcessUsage.children(of: launch)
-        where !ProcessUsage.text("/proc/\(child)/comm").hasPrefix("mesh-sidecar") {
-            add(child, depth: 0, isExact: isExact)
+        where !ProcessUsage.readText("/proc/\(child)/comm").hasPrefix("mesh-sidecar") {
+            addProcessTree(child, depth: 0, isExact: isExact)
         }
     }
 
-    private mutating func add(_ process: pid_t, depth: Int, isExact: Bool) {
-        ticks += ProcessUsage.ticks(ofStatus: FileBytes.read("/proc/\(process)/stat", limit: 4096) ?? [])
+    private mutating func addProcessTree(_ process: pid_t, depth: Int, isExact: Bool) {
+        ticks += ProcessUsage.cpuTicks(
+            fromProcStat: FileBytes.read("/proc/\(process)/stat", limit: 4096) ?? [])
         memory +=
             (isExact ? ProcessUsage.proportionalMemory(of: process) : nil)
             ?? ProcessUsage.residentMemory(of: process)
         // Limit the depth, because process ids may be reused during the walk and could form a cycle.
         guard depth < 64 else { return }
-        for child in ProcessUsage.children(of: process) { add(child, depth: depth + 1, isExact: isExact) }
+        for child in ProcessUsage.children(of: process) {
+            addProcessTree(child, depth: depth + 1, isExact: isExact)
+        }
     }
 
     private static func residentMemory(of process: pid_t) -> UInt64 {
-        let pages = text("/proc/\(process)/statm").split(separator: " ").compactMap { UInt64($0) }
+        let pages = readText("/proc/\(process)/statm").split(separator: " ").compactMap { UInt64($0) }
         return pages.count > 2 ? (pages[1] - min(pages[1], pages[2])) * UInt64(getpagesize()) : 0
     }
 
     /// Returns the process's proportional share (PSS) of anonymous and shared memory in bytes, or nil if this user can't read it.
     private static func proportionalMemory(of process: pid_t) -> UInt64? {
-        let lines = text("/proc/\(process)/smaps_rollup").split(separator: "\n")
+        let lines = readText("/proc/\(process)/smaps_rollup").split(separator: "\n")
             .filter { $0.hasPrefix("Pss_Anon:") || $0.hasPrefix("Pss_Shmem:") }
         let amounts = lines.compactMap { UInt64($0.filter(\.isNumber)) }
         return amounts.isEmpty ? nil : amounts.reduce(0, +) << 10
     }
 
     /// Parses the processor time from the contents of /proc/PID/stat, including that of the process's reaped children.
-    package static func ticks(ofStatus status: [UInt8]) -> UInt64 {
+    package static func cpuTicks(fromProcStat status: [UInt8]) -> UInt64 {
         // Search from the end, because the process name may itself contain parentheses.
         guard let end = status.lastIndex(of: UInt8(ascii: ")")) else { return 0 }
         let fields = String(decoding: status[(end + 1)...], as: UTF8.self).split(separator: " ")
@@ -60,17 +63,19 @@ package struct ProcessUsage: Hashable {
     /// Returns the number of a process's children that have exited and not been reaped yet.
     package static func zombieCount(below process: pid_t) -> Int {
         children(of: process).count { child in
-            text("/proc/\(child)/stat").split(separator: ")").last?.hasPrefix(" Z") == true
+            readText("/proc/\(child)/stat").split(separator: ")").last?.hasPrefix(" Z") == true
         }
     }
 
     private static func children(of process: pid_t) -> [pid_t] {
-        FileBytes.names(in: "/proc/\(process)/task").flatMap { thread in
-            text("/proc/\(process)/task/\(thread)/children").split(separator: " ").compactMap { pid_t($0) }
+        FileBytes.entryNames(inDirectory: "/proc/\(process)/task").flatMap { thread in
+            readText("/proc/\(process)/task/\(thread)/children").split(separator: " ").compactMap {
+                pid_t($0)
+            }
         }
     }
 
-    private static func text(_ path: String) -> String {
+    private static func readText(_ path: String) -> String {
         String(decoding: FileBytes.read(path, limit: 1 << 16) ?? [], as: UTF8.self)
     }
 }

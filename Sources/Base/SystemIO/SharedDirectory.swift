@@ -2,7 +2,7 @@ import Glibc
 
 package enum SharedDirectory {
     /// Returns whether `path` resolves to the directory `shared`, and that directory is owned by a user other than root.
-    package static func isNonRootDirectory(_ shared: String, by path: String) -> Bool {
+    package static func isNonRootDirectory(_ shared: String, reachedBy path: String) -> Bool {
         var own = stat()
         var found = stat()
         return stat(path, &own) == 0 && stat(shared, &found) == 0 && own.st_ino == found.st_ino

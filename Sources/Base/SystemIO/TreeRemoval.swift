@@ -33,7 +33,7 @@ private struct TreeRemoval {
     static let flags: Int32 = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
 
     /// The saved state of an ancestor of the current directory. Names are NUL-terminated.
-    struct Level {
+    struct AncestorDirectory {
         let status: stat
         let entered: [CChar]
         let remaining: ArraySlice<[CChar]>
@@ -41,15 +41,15 @@ private struct TreeRemoval {
 
     let top: String
     var current: Int32
-    var levels: [Level] = []
+    var levels: [AncestorDirectory] = []
     var firstFailure: FileError?
 
     mutating func removeContents() throws(FileError) {
         defer { close(current) }
-        var remaining: ArraySlice<[CChar]> = names()
+        var remaining: ArraySlice<[CChar]> = readEntryNames()
         while true {
             if let name = remaining.popFirst() {
-                if removeOrEnter(name, remaining: remaining) { remaining = names() }
+                if removeEntryOrDescend(name, remaining: remaining) { remaining = readEntryNames() }
             } else if let level = levels.popLast() {
                 try ascend(to: level)
                 remaining = level.remaining
@@ -61,31 +61,33 @@ private struct TreeRemoval {
     }
 
     /// Removes an entry, or descends into it if it is a non-empty directory. Returns whether it descended.
-    private mutating func removeOrEnter(_ name: [CChar], remaining: ArraySlice<[CChar]>) -> Bool {
+    private mutating func removeEntryOrDescend(_ name: [CChar], remaining: ArraySlice<[CChar]>) -> Bool {
         if unlinkat(current, name, 0) == 0 { return false }
         if errno == EISDIR || errno == EPERM, unlinkat(current, name, AT_REMOVEDIR) == 0 { return false }
         if errno == ENOTDIR { errno = EPERM }
         // Descend only into non-empty directories. A mount point fails with EBUSY, so it is never entered.
         let hasContent: Bool = errno == ENOTEMPTY || errno == EEXIST
         var status = stat()
-        guard hasContent, fstat(current, &status) == 0, move(to: name) else {
-            noteFailure(hasContent ? "open" : "unlink", name)
+        guard hasContent, fstat(current, &status) == 0, changeDirectory(to: name) else {
+            recordFirstFailure(hasContent ? "open" : "unlink", name)
             return false
         }
-        levels.append(Level(status: status, entered: name, remaining: remaining))
+        levels.append(AncestorDirectory(status: status, entered: name, remaining: remaining))
         return true
     }
 
-    private mutating func ascend(to level: Level) throws(FileError) {
+    private mutating func ascend(to level: AncestorDirectory) throws(FileError) {
         var status = stat()
-        guard move(to: ".."), fstat(current, &status) == 0 else { throw FileError(top, call: "open") }
+        guard changeDirectory(to: ".."), fstat(current, &status) == 0 else {
+            throw FileError(top, call: "open")
+        }
         guard status.st_dev == level.status.st_dev, status.st_ino == level.status.st_ino else {
             throw FileError(top, "a subdirectory was moved during removal", fix: "try again")
         }
-        if unlinkat(current, level.entered, AT_REMOVEDIR) < 0 { noteFailure("rmdir", level.entered) }
+        if unlinkat(current, level.entered, AT_REMOVEDIR) < 0 { recordFirstFailure("rmdir", level.entered) }
     }
 
-    private mutating func move(to name: UnsafePointer<CChar>) -> Bool {
+    private mutating func changeDirectory(to name: UnsafePointer<CChar>) -> Bool {
         let next: Int32 = openat(current, name, TreeRemoval.flags)
         guard next >= 0 else { return false }
         close(current)
@@ -93,10 +95,10 @@ private struct TreeRemoval {
         return true
     }
 
-    private mutating func names() -> ArraySlice<[CChar]> {
+    private mutating func readEntryNames() -> ArraySlice<[CChar]> {
         let copy: Int32 = openat(current, ".", TreeRemoval.flags)
         guard copy >= 0, let stream = fdopendir(copy) else {
-            noteFailure("opendir", [0])
+            recordFirstFailure("opendir", [0])
             if copy >= 0 { close(copy) }
             return []
         }
@@ -112,7 +114,7 @@ private struct TreeRemoval {
     }
 
     /// Records the first failure. ENOENT is ignored, because another process may have removed the entry.
-    private mutating func noteFailure(_ call: String, _ name: [CChar]) {
+    private mutating func recordFirstFailure(_ call: String, _ name: [CChar]) {
         let code: Int32 = errno
         guard code != ENOENT, firstFailure == nil else { return }
         let parts: [String] = (levels.map { $0.entered } + [name]).map { part in

@@ -7,7 +7,7 @@ import Workloads
 /// Finds the IP addresses at which other hosts can reach this one.
 package enum HostAddresses {
     /// Returns the addresses of all network interfaces, except loopback and link-local addresses and those in
-    /// `MeshRange.original`. Bridge addresses come last, because they mostly lead to containers.
+    /// `VirtualAddressRange.original`. Bridge addresses come last, because they mostly lead to containers.
     ///
     /// - Parameter isDual: whether to include IPv6 addresses.
     package static func all(isDual: Bool) -> [IPAddress] {
@@ -22,7 +22,7 @@ package enum HostAddresses {
             .filter { address in
                 guard let v4 = address.v4 else { return isDual && isGlobal(address.bytes) }
                 return v4 >> 24 != 127 && v4 >> 16 != 0xA9FE
-                    && MeshRange(containing: v4) != .original
+                    && VirtualAddressRange(containing: v4) != .original
             }
             .sorted { order($0) < order($1) }
     }

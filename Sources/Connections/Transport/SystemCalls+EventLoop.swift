@@ -49,26 +49,26 @@ extension SystemCalls {
 
     package static let network: [SystemCall] = [
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET), .type(SOCK_STREAM), only: "TCP",
+            "socket", SYS_socket, .is(0, AF_INET), .socketType(SOCK_STREAM), only: "TCP",
             because: "listeners, dials, deliveries"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET6), .type(SOCK_STREAM), only: "TCP over IPv6",
+            "socket", SYS_socket, .is(0, AF_INET6), .socketType(SOCK_STREAM), only: "TCP over IPv6",
             because: "listeners, dials, deliveries"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET), .type(SOCK_DGRAM), only: "UDP",
+            "socket", SYS_socket, .is(0, AF_INET), .socketType(SOCK_DGRAM), only: "UDP",
             because: "associations, the name service, the resolver"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET6), .type(SOCK_DGRAM), only: "UDP over IPv6",
+            "socket", SYS_socket, .is(0, AF_INET6), .socketType(SOCK_DGRAM), only: "UDP over IPv6",
             because: "associations, the name service, the resolver"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_UNIX), .type(SOCK_STREAM), only: "unix",
+            "socket", SYS_socket, .is(0, AF_UNIX), .socketType(SOCK_STREAM), only: "unix",
             because: "node, issuer and admin sockets; the resolver's daemon"),
         SystemCall(
             "socket", SYS_socket, .is(0, AF_NETLINK), .is(2, 0), only: "NETLINK_ROUTE",
             because:
                 "getifaddrs and getaddrinfo read the host's addresses, but cannot change them"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_UNIX), .type(SOCK_DGRAM), only: "unix datagrams",
+            "socket", SYS_socket, .is(0, AF_UNIX), .socketType(SOCK_DGRAM), only: "unix datagrams",
             because: "used by if_nametoindex"),
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x8933), only: "SIOCGIFINDEX",

@@ -131,8 +131,8 @@ package struct Neighbourhood: Sendable {
     package mutating func applyConfiguration(_ configuration: NodeConfiguration, at now: MonotonicTime)
         -> [Effect]
     {
-        seeksHosts = configuration.discovers(by: .hosts)
-        announcesOnLAN = configuration.discovers(by: .lan)
+        seeksHosts = configuration.isDiscoveryEnabled(.hosts)
+        announcesOnLAN = configuration.isDiscoveryEnabled(.lan)
         seeds = configuration.otherSeeds
         return updateDialTargets(at: now)
     }

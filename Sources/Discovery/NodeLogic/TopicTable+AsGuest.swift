@@ -20,7 +20,7 @@ extension TopicTable {
     }
 
     private var topicsMessage: NodeMessage {
-        .guest(.listens(topics: (listening.said ?? HostTopicFilter()).bytes, version: Release.version))
+        .guest(.listens(topics: (listening.said ?? HostTopicFilter()).bytes, version: MeshRelease.version))
     }
 
     mutating func handleHostMessage(

@@ -101,7 +101,7 @@ extension TopicTable {
     /// rate limit.
     private mutating func resendFullState(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendOpeningMessages(neighbour, effects: &effects)
-        guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
+        guard neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true else { return }
         sentChains[neighbour] = []
         sendFullState(to: neighbour, at: now, effects: &effects)
     }

@@ -164,7 +164,7 @@ extension TopicTable {
             let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
             passToGossip(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
-            for _ in ids where neighbours[neighbour]?.asked.take(at: now.monotonic) != true {
+            for _ in ids where neighbours[neighbour]?.asked.tryTakeToken(at: now.monotonic) != true {
                 return runGossip(at: now, effects: &effects) {
                     $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
                 }
@@ -216,7 +216,7 @@ extension TopicTable {
 
     /// Returns whether the neighbour is within its rate limit for inventory comparisons, each of which scans all stored updates.
     private mutating func mayCompare(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) -> Bool {
-        if neighbours[neighbour]?.compared.take(at: now.monotonic) == true { return true }
+        if neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true { return true }
         runGossip(at: now, effects: &effects) {
             $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
         }

@@ -180,7 +180,7 @@ package struct DHTNode: Sendable {
     ) -> [Effect] {
         guard let message = DHTMessage(datagram) else { return [] }
         if case .question(let question, let key, let onlyAsks) = message.content {
-            guard serves, allowance.take(at: now) else { return [] }
+            guard serves, allowance.tryTakeToken(at: now) else { return [] }
             return answerQuery(
                 question, DHTContact(key, endpoint), onlyAsks: onlyAsks, message.transaction, at: now,
                 using: &numbers)

@@ -20,7 +20,7 @@ package enum RendezvousRequest: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard let (kind, fields) = try? CBORFields.message(bytes) else { return nil }
+        guard let (kind, fields) = try? CBORFields.decodeMessage(bytes) else { return nil }
         switch (kind, fields.count) {
         case (1, 1):
             guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum) else {
@@ -57,7 +57,7 @@ package enum RendezvousReport: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard let (kind, fields) = try? CBORFields.message(bytes) else { return nil }
+        guard let (kind, fields) = try? CBORFields.decodeMessage(bytes) else { return nil }
         func number(_ index: UInt64) -> Int? { fields[index]?.asUnsigned.map { Int(UInt32(clamping: $0)) } }
         let key = try? DHTKey(fields.bytes(0))
         switch (kind, fields.count) {

@@ -28,12 +28,13 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     package mutating func setValue(_ text: String, of key: ConfigurationKey) throws(ConfigurationError) {
         switch key.form {
         case .workload: name = text
-        case .namespace: namespace = try ConfigurationGrammar.namespace(text)
+        case .namespace: namespace = try ConfigurationGrammar.parseNamespace(text)
         default:
             var flags = LaunchFlags()
             // Values with workload names are validated later, because they may include the trust domain, which isn't known yet.
             if !key.containsWorkloadNames {
-                try flags.read(text, of: key, NameResolutionContext(namespace: "default", trustDomain: nil))
+                try flags.parseFlagValue(
+                    text, for: key, NameResolutionContext(namespace: "default", trustDomain: nil))
             }
             texts.append(RawFlag(key: key.name, text: text))
         }
@@ -82,11 +83,11 @@ package struct ConfigurationOverrides: Equatable, Sendable {
                 configuration.user = leader.user
             }
             try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
-                .apply(&configuration)
+                .apply(to: &configuration)
             (configuration.isBeside, configuration.metricsPort) = (isBeside, metricsPort)
             if isBeside {
-                BesideMode.addCallAddresses(to: &configuration)
-                try BesideMode.check(configuration)
+                StandaloneSidecarMode.assignCalleeAddresses(in: &configuration)
+                try StandaloneSidecarMode.checkSupported(configuration)
             } else if metricsPort != nil {
                 throw ConfigurationError(
                     "--metrics-port requires --beside", fix: "on a host, use mesh metrics --listen")
@@ -119,16 +120,18 @@ package struct ConfigurationOverrides: Equatable, Sendable {
                     fix: "specify the namespace only once")
             }
             return (
-                try ConfigurationGrammar.workload(
+                try ConfigurationGrammar.parseWorkloadName(
                     namespace: parts.count == 2 ? parts[0] : space, name: parts[parts.count - 1]),
                 true
             )
         }
         if let file, file.isNamed {
-            return (try ConfigurationGrammar.workload(namespace: space, name: file.workload.name), true)
+            return (
+                try ConfigurationGrammar.parseWorkloadName(namespace: space, name: file.workload.name), true
+            )
         }
         let made = ConfigurationOverrides.generatedName(program: program, suffix: suffix)
-        return (try ConfigurationGrammar.workload(namespace: space, name: made), false)
+        return (try ConfigurationGrammar.parseWorkloadName(namespace: space, name: made), false)
     }
 
     /// Returns a generated workload name of the form `<basename>-<suffix>`, which is a valid DNS label.
@@ -158,8 +161,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         flags.givesCommand = !command.isEmpty
         for text in texts {
             guard let key = ConfigurationKey.named(text.key) else { continue }
-            try flags.read(
-                text.text, of: key, NameResolutionContext(namespace: space, trustDomain: trustDomain))
+            try flags.parseFlagValue(
+                text.text, for: key, NameResolutionContext(namespace: space, trustDomain: trustDomain))
         }
         return flags
     }

@@ -2,7 +2,7 @@ import Primitives
 import Workloads
 
 package enum Usage {
-    package static let version = Release.version
+    package static let version = MeshRelease.version
 
     package static var text: String {
         let flags = ConfigurationKey.all.compactMap(\.flag).map { ("\($0.name) \($0.value)", $0.help) }

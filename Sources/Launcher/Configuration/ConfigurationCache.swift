@@ -22,10 +22,10 @@ enum ConfigurationCache {
                 fix: errno == EFBIG ? "keep the file under \(Limits.configurationBytesMaximum) bytes" : "")
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
-        let kept = paths.compiledFile(content, in: bundle)
+        let kept = paths.compiledConfigCachePath(content: content, trustBundle: bundle)
         // Try the cache first, then a compiled config next to the file. Such a config arrives with another host's deployment
         // order, and is valid only for that file.
-        for file in [kept, MeshPaths.compiledFile(kept, beside: path)] {
+        for file in [kept, MeshPaths.compiledConfigPath(cachePath: kept, beside: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             {
@@ -73,7 +73,7 @@ enum ConfigurationCache {
 
     /// Deletes the oldest half of the cache entries if there are too many. Every change to a config file adds an entry.
     private static func evictOldEntries(_ directory: String) {
-        let names = FileBytes.names(in: directory)
+        let names = FileBytes.entryNames(inDirectory: directory)
         guard names.count > Limits.compiledFilesMaximum else { return }
         let files = names.map { name -> (time: Int, path: String) in
             var status = stat()

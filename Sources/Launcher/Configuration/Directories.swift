@@ -28,7 +28,7 @@ enum Directories {
     ) throws(LaunchFailure) {
         do {
             // Set the mode regardless of the umask, because other users may need to traverse the directory.
-            if try Directory.make(path, mode: mode, parentMode: 0o755) { chmod(path, mode) }
+            if try Directory.createWithParents(path, mode: mode, parentMode: 0o755) { chmod(path, mode) }
         } catch {
             throw LaunchFailure(
                 "cannot create the directory \(error.path): \(errorText(error.code))",

@@ -80,7 +80,7 @@ struct ExecutableImage {
     /// Executes the program in this process. Returns only on failure, with errno set.
     ///
     /// - Parameter granted: the digests in the program's certificate.
-    func execute(_ arguments: CStrings, _ environment: CStrings, granted: GrantedExecutable?) {
+    func execute(_ arguments: CStringArray, _ environment: CStringArray, granted: GrantedExecutable?) {
         guard let file, let here = OpenFile(path) else {
             return executePath(arguments, environment)
         }
@@ -107,7 +107,7 @@ struct ExecutableImage {
         if isAtPath { executePath(arguments, environment) } else { errno = ESTALE }
     }
 
-    private func executePath(_ arguments: CStrings, _ environment: CStrings) {
+    private func executePath(_ arguments: CStringArray, _ environment: CStringArray) {
         _ = mesh_execute(path.cString, arguments.pointers, environment.pointers)
     }
 }

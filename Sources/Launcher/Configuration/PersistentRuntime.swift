@@ -15,7 +15,8 @@ enum PersistentRuntime {
         let session = Directories.paths(for: account)
         let lasting = Directories.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
         // Keep the login session's runtime directory if workloads or a node are already running in it.
-        guard session.runtime != lasting.runtime, FileBytes.names(in: session.instancesDirectory).isEmpty,
+        guard session.runtime != lasting.runtime,
+            FileBytes.entryNames(inDirectory: session.instancesDirectory).isEmpty,
             Directories.isLink(session.nodeDirectory) || NodeStart.listenerPID(session.topicsSocket) == nil
         else { return }
         func make(_ directory: String) -> Bool {

@@ -20,7 +20,7 @@ enum PublishedSockets {
         return sockets
     }
 
-    private static func open(_ publication: Publication, isBeside: Bool) throws(LaunchFailure) -> Int32 {
+    private static func open(_ publication: PortPublication, isBeside: Bool) throws(LaunchFailure) -> Int32 {
         let socket = bind(publication)
         guard socket < 0 else { return socket }
         let code = errno
@@ -34,11 +34,11 @@ enum PublishedSockets {
         }
         throw LaunchFailure(
             "cannot publish host port \(publication.port): \(errorText(code))",
-            fix: publication.fix(for: PortFailure(code)))
+            fix: publication.suggestedFix(for: PortBindFailure(code)))
     }
 
     /// Returns a socket bound to the published port, or -1 with errno set.
-    static func bind(_ publication: Publication) -> Int32 {
+    static func bind(_ publication: PortPublication) -> Int32 {
         let address = publication.address?.bytes ?? []
         let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
         return mesh_publish(address, address.count, publication.port.port, isStream)

@@ -29,7 +29,7 @@ enum SystemLaunch {
             try createUserDirectory(account, below: system.state, "MESH_STATE_DIR")
             try linkToSystemNode(
                 system, runtime,
-                IssuerGrant(userID: account.userID, workload: workload, executable: executable))
+                WorkloadNameGrant(userID: account.userID, workload: workload, executable: executable))
         }
         try account.switchToUser()
         let paths = Directories.paths(
@@ -39,7 +39,7 @@ enum SystemLaunch {
 
     /// Links the user's runtime directory to root's node, and authorizes the user to run this workload.
     private static func linkToSystemNode(
-        _ system: MeshPaths, _ runtime: String, _ grant: IssuerGrant
+        _ system: MeshPaths, _ runtime: String, _ grant: WorkloadNameGrant
     ) throws(LaunchFailure) {
         let node = runtime + "/node"
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
@@ -83,7 +83,7 @@ enum IssuerConnection {
     private static let timeoutMilliseconds = 5_000
 
     /// Tells the issuer which user may run as which workload. The grant is valid until this process exits.
-    static func register(_ grant: IssuerGrant, _ paths: MeshPaths) throws(LaunchFailure) {
+    static func register(_ grant: WorkloadNameGrant, _ paths: MeshPaths) throws(LaunchFailure) {
         // Retry once, because a node that exits during the request is restarted.
         var answer = try exchange(grant, paths)
         if answer == nil { answer = try exchange(grant, paths) }
@@ -92,7 +92,7 @@ enum IssuerConnection {
                 "the issuer at \(paths.issuerSocket) is not responding",
                 fix: HostLoad.prefixingOverloadNote("see the node's log"))
         }
-        guard answer != IssuerGrant.taken else { return }
+        guard answer != WorkloadNameGrant.taken else { return }
         let reason =
             if case .refused(let reason)? = try? IssuerAnswer(canonical: answer) { reason } else {
                 "unrecognized response"
@@ -103,7 +103,7 @@ enum IssuerConnection {
     }
 
     private static func exchange(
-        _ grant: IssuerGrant, _ paths: MeshPaths
+        _ grant: WorkloadNameGrant, _ paths: MeshPaths
     ) throws(LaunchFailure) -> [UInt8]? {
         let socket = try connect(paths)
         defer { close(socket) }

@@ -10,7 +10,7 @@ import Workloads
 enum SystemNode {
     /// Returns whether the node directory in `paths` resolves to that of the system-wide node.
     static func isSelected(_ paths: MeshPaths) -> Bool {
-        SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory)
+        SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: paths.nodeDirectory)
     }
 
     /// Points a non-root user's launches at the system-wide node, or back at the user's own node if there is none.

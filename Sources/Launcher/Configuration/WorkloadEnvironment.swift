@@ -18,8 +18,8 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
         unset(InstanceAddressInfo.variableName)
-        unset(LeaseFile.variableName)
-        unset(ExitNotice.variableName)
+        unset(LeaseDeadlineFile.variableName)
+        unset(ProgramExitNotice.variableName)
         unset([Mount].variableName)
         excludeMeshFromProxies()
     }

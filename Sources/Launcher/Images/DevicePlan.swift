@@ -6,7 +6,7 @@ import Workloads
 
 struct DevicePlan {
     private(set) var volumes: [MountedVolume] = []
-    private(set) var edits = DeviceEdits()
+    private(set) var edits = CDIContainerEdits()
     /// The groups that own the devices. When root launches, they are added to the image user's groups.
     private(set) var groups: [UInt32] = []
     /// Whether a non-root user's supplementary groups must be retained, because a device is accessed through a group such as
@@ -29,7 +29,9 @@ struct DevicePlan {
         }
         // Compose files' devices arrive as volumes, so that hosts running earlier releases understand them.
         for volume in settings.volumes {
-            guard case .path(let path) = volume.source, Device.isHardware(path) else { continue }
+            guard case .path(let path) = volume.source, HostDevice.isHardwareDevicePath(path) else {
+                continue
+            }
             recordGroups(of: try DevicePlan.find(path).path)
         }
         if !names.isEmpty { try add(described: names, programs) }
@@ -56,8 +58,8 @@ struct DevicePlan {
     {
         var output: [UInt8] = []
         _ = try Spawn.run(
-            [try programs.meshExecutable("mesh"), DeviceEdits.subcommand] + names, output: &output)
-        guard let edits = DeviceEdits(canonical: output) else {
+            [try programs.meshExecutable("mesh"), CDIContainerEdits.subcommand] + names, output: &output)
+        guard let edits = CDIContainerEdits(canonical: output) else {
             throw LaunchFailure("cannot read the CDI files", fix: "install all mesh executables together")
         }
         guard edits.failure.isEmpty else { throw LaunchFailure(edits.failure, fix: "") }
@@ -76,7 +78,7 @@ struct DevicePlan {
         }
     }
 
-    private mutating func add(node: DeviceEdits.Mount) throws(LaunchFailure) {
+    private mutating func add(node: CDIContainerEdits.Mount) throws(LaunchFailure) {
         let (path, kind) = try DevicePlan.find(node.source)
         guard kind == .directory || DevicePlan.group(ofDevice: path) != nil else {
             throw LaunchFailure("\(node.source) is not a device", fix: "mount it as a volume instead")
@@ -103,7 +105,9 @@ struct DevicePlan {
     private mutating func recordGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }
-            for name in FileBytes.names(in: path) { recordGroups(of: "\(path)/\(name)", depth: depth + 1) }
+            for name in FileBytes.entryNames(inDirectory: path) {
+                recordGroups(of: "\(path)/\(name)", depth: depth + 1)
+            }
             return
         }
         guard group != 0, !groups.contains(group) else { return }

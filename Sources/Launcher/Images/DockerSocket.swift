@@ -28,7 +28,7 @@ struct DockerSocket {
         var start = ChildProcess(
             [
                 try ExecutableLocator.forCurrentExecutable().meshExecutable("mesh"),
-                DockerName.serverSubcommand,
+                DockerAPINames.serverSubcommand,
                 plan.configuration.workload.namespace, plan.instanceDirectory,
             ], descriptors: [.copy(listener, to: 0), .null(1), .null(2)])
         start.variables =

@@ -37,7 +37,7 @@ struct ImageChanges {
     var relativePath: String { String(directory.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
-        MeshPaths.imageVolume(at: target, in: directory)
+        MeshPaths.imageVolumeDirectory(for: target, inChangesDirectory: directory)
     }
 
     /// Creates a value with a dummy directory, for a launch plan that is inspected but not run.
@@ -104,7 +104,7 @@ struct ImageChanges {
         var number = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
             self.init(
-                directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
+                directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
                 images: paths.imagesDirectory)
             try createDirectory()
             let gate: Int32 = try waitForTransfers()
@@ -119,14 +119,14 @@ struct ImageChanges {
     init(stopped workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
         let number: Int = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         self.init(
-            directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
+            directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
             images: paths.imagesDirectory)
         try createDirectory()
         _ = try waitForTransfers()
         guard try lock() else {
             throw LaunchFailure("\(workload) is starting or stopping", fix: "try again")
         }
-        guard FileBytes.text(directory + "/base") ?? base == base else {
+        guard FileBytes.readText(directory + "/base") ?? base == base else {
             throw LaunchFailure(
                 "the image or the volumes of \(workload) have changed since it last ran",
                 fix: "start the workload first")
@@ -177,7 +177,7 @@ struct ImageChanges {
     func unlock() { if let file = held.file.take() { close(file) } }
 
     private func prepareOverlay(over base: String) throws(LaunchFailure) {
-        let known = FileBytes.text(directory + "/base")
+        let known = FileBytes.readText(directory + "/base")
         if known != base {
             // Only rename the old directories; `removeObsolete` deletes them, because this process may lack permission for their files.
             for part in [upper, work] where Directories.exists(part) {
@@ -195,7 +195,7 @@ struct ImageChanges {
             // Set the mode regardless of the umask, because `upper` becomes the program's root directory.
             chmod(part, mode)
             // Sync the directory, because on Btrfs syncing a file doesn't persist the mode of its parent.
-            if isKept, part == upper { _ = Durable.sync(part) }
+            if isKept, part == upper { _ = DurableFileOperations.sync(part) }
         }
     }
 
@@ -209,7 +209,7 @@ struct ImageChanges {
     ///
     /// - Parameter base: identifies the current version; nil if it has no scratch directories.
     func discardStaleScratch(over base: String?) throws(LaunchFailure) {
-        guard base != FileBytes.text(scratch + "-base") else { return }
+        guard base != FileBytes.readText(scratch + "-base") else { return }
         if Directories.exists(scratch) {
             try checked(
                 rename(scratch, "\(scratch).gone-\(getpid())"), "cannot rename \(scratch) for removal")
@@ -229,15 +229,19 @@ struct ImageChanges {
     func removeObsolete(in namespace: Int32?) {
         var over = isKept ? [] : [directory]
         if isKept {
-            let programs = FileBytes.names(in: directory + "/programs").map { "\(directory)/programs/\($0)" }
+            let programs = FileBytes.entryNames(inDirectory: directory + "/programs").map {
+                "\(directory)/programs/\($0)"
+            }
             for place in [directory] + programs {
-                over += FileBytes.names(in: place).filter { $0.includes(".gone-") }.map { "\(place)/\($0)" }
+                over += FileBytes.entryNames(inDirectory: place).filter { $0.includes(".gone-") }.map {
+                    "\(place)/\($0)"
+                }
             }
         }
         let launches = "\(images)/changes/run"
         let gate = open(launches, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         flock(gate, LOCK_EX)
-        for name in FileBytes.names(in: launches) where !over.contains("\(launches)/\(name)") {
+        for name in FileBytes.entryNames(inDirectory: launches) where !over.contains("\(launches)/\(name)") {
             let lock = open("\(launches)/\(name)/lock", O_RDWR | O_CLOEXEC)
             if lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 { over.append("\(launches)/\(name)") }
             if lock >= 0 { close(lock) }

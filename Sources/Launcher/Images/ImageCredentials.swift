@@ -18,7 +18,7 @@ struct ImageCredentials {
     ///
     /// - Parameter streams: the program's standard streams. Pipes are chowned to its user, because some programs reopen /dev/stdout.
     func apply(streams: [Int32]) throws(LaunchFailure) {
-        SecurityModule.enterImageProfile()
+        LinuxSecurityModule.enterImageProfile()
         try checked(mesh_bound_capabilities(capabilities), "cannot drop capabilities")
         guard !isAlone else { return }
         if user.userID != 0 { for stream in streams { chownIfPipe(stream) } }

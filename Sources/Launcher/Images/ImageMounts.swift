@@ -189,7 +189,7 @@ struct ImageMounts {
 
     /// Creates a device's symlink, replacing an existing link, which may point to an old driver. Mounted devices and libraries
     /// aren't replaced.
-    private func makeLink(_ link: DeviceEdits.Mount) throws(LaunchFailure) {
+    private func makeLink(_ link: CDIContainerEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // Don't create links inside volumes, because their files belong to the host.
         guard !image.volumes.contains(where: { MaskPlan.containsPath($0.target, link.target) }) else {

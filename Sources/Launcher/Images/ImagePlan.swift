@@ -5,7 +5,7 @@ import Workloads
 
 struct ImagePlan {
     @Boxed private(set) var stored: StoredImage
-    let program: ImageProgram
+    let program: ImageStartParameters
     let hostName: String
     var rights: ImageCredentials
     let isReadOnly: Bool

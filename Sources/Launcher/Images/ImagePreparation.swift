@@ -43,17 +43,18 @@ struct ImagePreparation {
         let declared = try declaredVolumes(beside: part?.first ?? changes)
         let volumes =
             declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
-        let own = try stored.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }
+        let own = try stored.volumes.compactMap { try? ConfigurationGrammar.parseMountTarget($0) }
             .filter { target in !volumes.contains { $0.target == target } }
             .map { (target) throws(LaunchFailure) in
                 MountedVolume(source: try imageVolume(at: target, changes), target: target, isReadOnly: false)
             }
         // Sort by path length, so that a nested volume is mounted after its parent.
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
-        let tree = try ImageTree(image: paths.imageTree(stored), changes: changes.upper, volumes: all)
+        let tree = try ImageTree(
+            image: paths.unpackedImageDirectory(stored), changes: changes.upper, volumes: all)
         defer { tree.closeAll() }
         let user = try resolveUser(stored, tree)
-        let program = ImageProgram(
+        let program = ImageStartParameters(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Directories.environment("TERM"))
         // Preserve the user-supplied arguments byte for byte.
@@ -100,7 +101,7 @@ struct ImagePreparation {
                 fix: "run mesh image pull \(name.shortName)")
         }
         // Retry before falling back to a different local image with the same name, because other hosts may be slow to respond.
-        let hasOther: Bool = Directories.exists(paths.imageFile(name))
+        let hasOther: Bool = Directories.exists(paths.imageMetadataFile(name))
         for attempt in 0..<(hasOther && ordered != nil ? ImagePreparation.orderedAttempts : 1) {
             if attempt > 0 { sleep(1) }
             guard try pull(name) == .exited(code: 0) else { continue }
@@ -157,11 +158,11 @@ struct ImagePreparation {
 
     /// Returns the stored image with a lock that keeps its files from being removed, or nil if the image is missing or can't be locked.
     private func lockedImage(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
-        let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
+        let file = digest.map { paths.imageMetadataFile(name, pinned: $0) } ?? paths.imageMetadataFile(name)
         guard let bytes = FileBytes.read(file),
             let stored = try? StoredImage(canonical: bytes)
         else { return nil }
-        let tree = open(paths.imageTree(stored), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        let tree = open(paths.unpackedImageDirectory(stored), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard tree >= 0 else { return nil }
         guard flock(tree, LOCK_SH | LOCK_NB) == 0 else {
             close(tree)
@@ -200,7 +201,7 @@ struct ImagePreparation {
     }
 
     private func executable(
-        _ word: SystemText, _ program: ImageProgram, in tree: ImageTree
+        _ word: SystemText, _ program: ImageStartParameters, in tree: ImageTree
     ) throws(LaunchFailure) -> ExecutableImage {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
@@ -296,14 +297,15 @@ struct ImagePreparation {
 
     /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
     /// other hosts.
-    private func projectFiles(_ files: ProjectDirectory) throws(LaunchFailure) -> MountedVolume.Source {
+    private func projectFiles(_ files: ArchivedProjectDirectory) throws(LaunchFailure) -> MountedVolume.Source
+    {
         guard files.path.isEmpty else { return .host(try hostPath(files.path)) }
-        guard Directories.exists(paths.projectTree(files.digest)) else {
+        guard Directories.exists(paths.unpackedProjectDirectory(files.digest)) else {
             throw LaunchFailure(
                 "the files of ./\(files.relativePath) have not been transferred to this host",
                 fix: "see mesh hosts, or run mesh apply again")
         }
-        return .kept(paths.projectTree(files.digest))
+        return .kept(paths.unpackedProjectDirectory(files.digest))
     }
 
     private func bindSource(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {

@@ -63,7 +63,7 @@ enum UserNamespaceIDs {
 
     private static func execute(_ words: [SystemText]) -> Never {
         _ = mesh_execute(
-            words[0].cString, CStrings(words).pointers, CStrings(SystemText.environment()).pointers)
+            words[0].cString, CStringArray(words).pointers, CStringArray(SystemText.environment()).pointers)
         StandardStreams.printError("cannot execute \(words[0]): \(errorText(errno))")
         _exit(ExitCode.notFound)
     }

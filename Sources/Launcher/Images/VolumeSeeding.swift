@@ -39,7 +39,7 @@ enum VolumeSeeding {
         }
         // Don't replace an existing volume, because another workload may have mounted it even though it is still empty.
         guard mesh_rename_new(draft, directory) < 0 else {
-            Durable.syncDirectoryEntry(directory)
+            DurableFileOperations.syncDirectoryEntry(directory)
             return
         }
         let code = errno
@@ -66,7 +66,7 @@ enum VolumeSeeding {
         var status = stat()
         return lstat(directory, &status) == 0 && status.st_mode == S_IFDIR | 0o755
             && status.st_uid == geteuid()
-            && status.st_gid == getegid() && FileBytes.names(in: directory).isEmpty
+            && status.st_gid == getegid() && FileBytes.entryNames(inDirectory: directory).isEmpty
     }
 
     private static func isBlank(_ directory: String) -> Bool {
@@ -82,11 +82,11 @@ enum VolumeSeeding {
         try checked(lstat(draft, &status), what)
         try checked(chown(directory, status.st_uid, status.st_gid), what)
         try checked(chmod(directory, status.st_mode & 0o7777), what)
-        for name in FileBytes.names(in: draft)
+        for name in FileBytes.entryNames(inDirectory: draft)
         where mesh_rename_new("\(draft)/\(name)", "\(directory)/\(name)") < 0 && errno != EEXIST {
             throw LaunchFailure("\(what): \(errorText(errno))", fix: "free disk space")
         }
-        Durable.syncDirectoryEntry(directory + "/.")
+        DurableFileOperations.syncDirectoryEntry(directory + "/.")
     }
 
     // MARK: New volumes
@@ -122,7 +122,7 @@ enum VolumeSeeding {
     }
 
     private static func removeAbandonedDrafts(in parent: String) {
-        for name in FileBytes.names(in: parent) where name.hasPrefix(draftPrefix) {
+        for name in FileBytes.entryNames(inDirectory: parent) where name.hasPrefix(draftPrefix) {
             let lock = open("\(parent)/\(name)", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
             guard lock >= 0 else { continue }
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? removeTree("\(parent)/\(name)") }
@@ -146,7 +146,10 @@ enum VolumeSeeding {
                 "cannot populate a volume from the image: cp failed with \(status.text)",
                 fix: "check the free disk space in the state directory")
         }
-        guard FileBytes.names(in: directory).isEmpty || Durable.syncFileSystem(of: directory) else {
+        guard
+            FileBytes.entryNames(inDirectory: directory).isEmpty
+                || DurableFileOperations.syncFileSystem(of: directory)
+        else {
             defer { _ = try? removeTree(directory) }
             throw LaunchFailure(
                 "cannot populate a volume: \(errorText(errno))", fix: "check the disk of \(directory)")

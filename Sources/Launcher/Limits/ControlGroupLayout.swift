@@ -60,7 +60,7 @@ struct ControlGroupLayout: Equatable {
 
     static func current() -> ControlGroupLayout {
         ControlGroupLayout(
-            groups: FileBytes.text("/proc/self/cgroup") ?? "",
+            groups: FileBytes.readText("/proc/self/cgroup") ?? "",
             mounts: MountTable.current())
     }
 }

@@ -61,7 +61,7 @@ struct LimitTargetResolver {
         guard userID != 0, LimitTargetResolver.isAvailable(controller, in: unified.top) else {
             return .nowhere(
                 why: "the controller \(controller.rawValue) isn't available",
-                fix: HostKind.current.advice(forController: controller.rawValue))
+                fix: HostPlatform.current.adviceForMissingCgroupController(controller.rawValue))
         }
         return .nowhere(
             why: "the controller \(controller.rawValue) is not delegated to non-root users",
@@ -69,13 +69,13 @@ struct LimitTargetResolver {
     }
 
     private static func isAvailable(_ controller: CgroupController, in group: String) -> Bool {
-        let known: String = FileBytes.text(group + "/cgroup.controllers") ?? ""
+        let known: String = FileBytes.readText(group + "/cgroup.controllers") ?? ""
         return known.split(whereSeparator: \.isWhitespace).contains(Substring(controller.rawValue))
     }
 
     private func target(in unified: (top: String, own: String)) -> LimitTarget {
         if access(unified.own, W_OK) == 0, isGiven || mesh_group_is_delegated(unified.own) == 1,
-            FileBytes.text(unified.own + "/cgroup.procs") == "\(getpid())\n"
+            FileBytes.readText(unified.own + "/cgroup.procs") == "\(getpid())\n"
         {
             return .own(unified.own)
         }

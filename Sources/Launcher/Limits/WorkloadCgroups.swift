@@ -124,7 +124,7 @@ final class WorkloadCgroups {
     /// processes.
     private static func removeStaleGroups(beside directory: String) {
         let parent = directory[..<(directory.lastIndex(of: "/") ?? directory.endIndex)]
-        for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
+        for name in FileBytes.entryNames(inDirectory: String(parent)) where name.hasPrefix("mesh-") {
             var status = stat()
             guard stat("\(parent)/\(name)", &status) == 0, status.st_ctim.tv_sec < time(nil) - 60 else {
                 continue
@@ -145,7 +145,9 @@ final class WorkloadCgroups {
 
     /// Returns a message if the OOM killer has killed a process since the last call; otherwise nil.
     func newKillReason() -> String? {
-        let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
+        let line = (FileBytes.readText(counter) ?? "").split(separator: "\n").first {
+            $0.hasPrefix("oom_kill ")
+        }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }
         counted = count
         return limits.memoryLimitMessage

@@ -64,9 +64,9 @@ final class HostChangeMonitor {
 
     /// Schedules an update if `signal` is a directory change notification. Returns false for any other signal.
     func handleSignal(_ signal: mesh_signal) -> Bool {
-        if prompt.notice.matches(signal) {
+        if prompt.notice.isDirectoryNotification(signal) {
             prompt.isDue = true
-        } else if lazy.notice.matches(signal) {
+        } else if lazy.notice.isDirectoryNotification(signal) {
             let (shortest, longest) = HostChangeMonitor.lazyPause
             if !lazy.isDue {
                 lazy.pause =
@@ -96,7 +96,7 @@ final class HostChangeMonitor {
         guard let dueAt, dueAt <= now else { return }
         if prompt.isDue, prompt.quietUntil <= now { rearmPromptWatches() }
         if lazy.isDue, lazy.quietUntil <= now {
-            lazy.notice.removeAll()
+            lazy.notice.stopWatchingAll()
             for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
             // If the kernel doesn't support directory notifications, poll every second.
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
@@ -120,7 +120,7 @@ final class HostChangeMonitor {
 
     private func rearmPromptWatches() {
         prompt.isDue = false
-        prompt.notice.removeAll()
+        prompt.notice.stopWatchingAll()
         let views: [RunDirectoryView] = trees.flatMap(\.views)
         for path in Set(views.map(\.path) + views.compactMap(\.backingPath)) {
             prompt.notice.watch(path, for: [.created, .deleted])

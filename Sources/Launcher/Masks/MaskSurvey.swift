@@ -68,7 +68,8 @@ extension MaskPlan {
     private static func tmuxDirectories(_ account: Account) -> [String] {
         let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
         let others: [String] =
-            account.userID == 0 ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : []
+            account.userID == 0
+            ? FileBytes.entryNames(inDirectory: parent).filter { $0.hasPrefix("tmux-") } : []
         let names: [String] = ["tmux-\(account.userID)"] + others
         return names.map { parent + "/" + $0 }
     }

@@ -50,7 +50,7 @@ enum MountSetup {
     static func mountProc(whileWritable: () -> Void = {}) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution
         try checked(mount("proc", "/proc", "proc", flags, nil), "cannot mount a fresh /proc") { _ in
-            HostKind.current.adviceForProcMount
+            HostPlatform.current.adviceForProcMount
         }
         whileWritable()
         for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {

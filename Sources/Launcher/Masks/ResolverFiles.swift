@@ -10,11 +10,11 @@ package enum ResolverFiles {
     /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers use the
     /// timeout for all attempts together, and a callee may need most of it. A short name is queried as is before the search list
     /// is applied, because it may be a workload's name.
-    package static func resolvConf(host file: [UInt8], range: MeshRange = .original) -> String {
+    package static func resolvConf(host file: [UInt8], range: VirtualAddressRange = .original) -> String {
         let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
         return
             (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
-            + [WorkloadResolver.options, timeoutOptions(host: file)])
+            + [WorkloadResolvConf.options, timeoutOptions(host: file)])
             .map { $0 + "\n" }.joined()
     }
 
@@ -29,7 +29,7 @@ package enum ResolverFiles {
         }
         let timeout: Int = min(max(value("timeout:") ?? 5, 1), 30)
         let attempts: Int = min(max(value("attempts:") ?? 2, 1), 5)
-        let earlierServers: Int = min(max(WorkloadResolver.servers(in: file).count, 1), 3) - 1
+        let earlierServers: Int = min(max(WorkloadResolvConf.nameServers(in: file).count, 1), 3) - 1
         let whole: Int = max(timeout, timeout * earlierServers + 2)
         return "options timeout:\(whole) timeout:\(max(2, (max(whole, timeout * attempts) + 4) / 5))"
     }
@@ -53,7 +53,9 @@ package enum ResolverFiles {
         if !callsOwnInstances {
             written.append("\(address) \(workload.name).mesh \(workload.name).\(workload.namespace).mesh")
         }
-        if hasState { written.append("\(MeshRange(containing: own).stateEndpoint.address) state.mesh") }
+        if hasState {
+            written.append("\(VirtualAddressRange(containing: own).stateEndpoint.address) state.mesh")
+        }
         for name in known {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }
         }

@@ -74,11 +74,12 @@ struct RunFile {
     private static let setLease: Int32 = 1_024
 
     private static func workloadHasDescriptor(withLine matches: (Substring) -> Bool) -> Bool {
-        FileBytes.names(in: "/proc").contains { process in
+        FileBytes.entryNames(inDirectory: "/proc").contains { process in
             Int(process) != nil && Int32(process) != getpid()
-                && FileBytes.names(in: "/proc/\(process)/fdinfo").contains {
-                    (FileBytes.text("/proc/\(process)/fdinfo/\($0)") ?? "").split(separator: "\n").contains(
-                        where: matches)
+                && FileBytes.entryNames(inDirectory: "/proc/\(process)/fdinfo").contains {
+                    (FileBytes.readText("/proc/\(process)/fdinfo/\($0)") ?? "").split(separator: "\n")
+                        .contains(
+                            where: matches)
                 }
         }
     }

@@ -91,7 +91,8 @@ final class RunViewStore {
     private static func removeUnlocked(prefix: String) {
         // Release 0.4 creates temporary hard links next to the view's directory, under a name with this suffix.
         let suffix: String = ".new"
-        for name in FileBytes.names(in: path) where name.hasPrefix(prefix) && !name.hasSuffix(suffix) {
+        for name in FileBytes.entryNames(inDirectory: path)
+        where name.hasPrefix(prefix) && !name.hasSuffix(suffix) {
             guard !FileBytes.isLocked("\(path)/\(name)") else { continue }
             unlink("\(path)/\(name)\(suffix)")
             _ = try? removeTree("\(path)/\(name)")

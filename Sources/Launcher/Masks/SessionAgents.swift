@@ -28,7 +28,8 @@ extension MaskPlan {
         // GnuPG uses a socket directory `d.HASH` for each keyring outside ~/.gnupg.
         let gnupg = "/run/user/\(account.userID)/gnupg"
         let keyrings =
-            [gnupg] + FileBytes.names(in: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
+            [gnupg]
+            + FileBytes.entryNames(inDirectory: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
         let candidates =
             (Directories.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }

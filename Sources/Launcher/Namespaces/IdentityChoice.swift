@@ -59,8 +59,8 @@ extension IDMappingPlan {
     }
 
     private static func wholeRange() throws(LaunchFailure) -> IDMappingPlan {
-        guard let users = FileBytes.text("/proc/self/uid_map").flatMap({ extents($0) }),
-            let groups = FileBytes.text("/proc/self/gid_map").flatMap({ extents($0) })
+        guard let users = FileBytes.readText("/proc/self/uid_map").flatMap({ extents($0) }),
+            let groups = FileBytes.readText("/proc/self/gid_map").flatMap({ extents($0) })
         else { throw LaunchFailure("cannot read /proc/self/uid_map", fix: "mount /proc") }
         return wholeRange(users: users, groups: groups)
     }
@@ -68,7 +68,7 @@ extension IDMappingPlan {
     private static func subordinate(_ account: Account) throws(LaunchFailure) -> IDMappingPlan {
         func ranges(_ path: String) throws(LaunchFailure) -> [SubordinateRange] {
             let ranges = SubordinateRange.parse(
-                FileBytes.text(path) ?? "", name: account.name, userID: account.userID)
+                FileBytes.readText(path) ?? "", name: account.name, userID: account.userID)
             guard !ranges.isEmpty else {
                 throw LaunchFailure(
                     "images and user: root require subordinate IDs for \(account.name), but \(path) has none",

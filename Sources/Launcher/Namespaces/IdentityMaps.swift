@@ -31,9 +31,9 @@ extension IDMappingPlan {
             throw LaunchFailure(
                 "cannot write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
                     + denialText(code),
-                fix: HostKind.current == .container
+                fix: HostPlatform.current == .container
                     ? "run the container as a user other than root, or give it the capabilities SETUID, SETGID and SETFCAP"
-                        + HostKind.container.besideModeSuggestion
+                        + HostPlatform.container.besideModeSuggestion
                     : code == EPERM || code == EACCES
                         ? "if AppArmor restricts user namespaces (as on Ubuntu 24.04), run as root: "
                             + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; see `mesh check`"

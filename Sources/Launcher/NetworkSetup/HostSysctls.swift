@@ -24,7 +24,8 @@ struct HostSysctls {
     static func read() -> HostSysctls {
         var settings = HostSysctls()
         for path in paths {
-            let words = FileBytes.text("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
+            let words =
+                FileBytes.readText("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
             if !words.isEmpty { settings.values[path] = words.joined(separator: " ") }
         }
         return settings

@@ -21,7 +21,7 @@ final class KernelNetworkMaker: NetworkMaker {
         try checked(mesh_unshare(Int32(MESH_NEW_NETWORK)), "cannot create a network namespace") {
             switch $0 {
             case ENOSPC: "raise the sysctl user.max_net_namespaces"
-            case EPERM where HostKind.current == .container: HostKind.adviceForSeccomp
+            case EPERM where HostPlatform.current == .container: HostPlatform.adviceForSeccomp
             // AppArmor may allow creating the user namespace but remove its capabilities.
             case EPERM:
                 "sysctl kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); run `mesh check` for details"
@@ -50,7 +50,8 @@ final class KernelNetworkMaker: NetworkMaker {
         let code: Int32 = errno
         throw LaunchFailure(
             "cannot set \(setting.path) to \(setting.value): \(errorText(code))",
-            fix: code == EROFS ? "mount /proc/sys read-write; " + HostKind.current.adviceForProcMount : "")
+            fix: code == EROFS ? "mount /proc/sys read-write; " + HostPlatform.current.adviceForProcMount : ""
+        )
     }
 
     func makeVeth() throws(LaunchFailure) {

@@ -5,7 +5,7 @@
 //     tap0  to the user-space stack                     lo  local 10.198.0.0/16, in table main
 //     lo    127.0.0.1, local 10.199.0.0/16
 //
-//   The diagram shows the range 10.198.0.0/15 (`MeshRange`). Its lower half is routed via eth0, as is that of the alias range.
+//   The diagram shows the range 10.198.0.0/15 (`VirtualAddressRange`). Its lower half is routed via eth0, as is that of the alias range.
 //   10.198.0.1 and all other addresses are routed to the TAP. The slirp datapath has no M and no veth: the TAP is named eth0, and
 //   the default route also carries mesh traffic.
 //
@@ -78,7 +78,7 @@ package struct NetworkPlan: Equatable, Sendable {
     /// The maximum GSO packet size on the veth pair, which carries many TCP segments as one packet. A sidecar's largest write
     /// (256 KiB) fits.
     static let vethPacketBytes: UInt32 = 264 << 10
-    package static let tapMTU = UInt32(StackNetwork.transmissionUnit)
+    package static let tapMTU = UInt32(EmulatedNetwork.transmissionUnit)
     package static let workloadDevice = WorkloadInterface.name
     package static let meshDevice = "m0"
     package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }
@@ -95,7 +95,7 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
-            destination: AddressPrefix(SubstituteAddresses.baseV6, 120), device: device, isLocal: true,
+            destination: AddressPrefix(SubstituteClientAddresses.baseV6, 120), device: device, isLocal: true,
             isInMainTable: false, metric: UInt32(metric))
         return NamespacedStep(space: .workload, step: .route(route))
     }
@@ -120,10 +120,11 @@ package struct NetworkPlan: Equatable, Sendable {
         // Add the local routes last, because their source address must already exist. Without an explicit source, a datagram to
         // an address in these routes would come from that same address. The peer expects it from the workload's address.
         var locals = [
-            AddressPrefix(IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: own.ranges.own.first)), 16)
+            AddressPrefix(
+                IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: own.ranges.own.first)), 16)
         ]
         if own.ranges.own != .original {
-            locals.append(AddressPrefix(IPAddress(v4: SubstituteAddresses.base), 24))
+            locals.append(AddressPrefix(IPAddress(v4: SubstituteClientAddresses.base), 24))
         }
         // A packet to the workload's own address reports eth0 as its device, and one to 127.0.0.1 reports lo. Add the route on
         // both, because a reply that selects a device (IP_PKTINFO or SO_BINDTODEVICE) uses only that device's routes.
@@ -138,7 +139,7 @@ package struct NetworkPlan: Equatable, Sendable {
         stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6) ?? [] : []
     }
 
-    private static func veth(_ own: IPAddress, _ ranges: LaunchRanges) -> [NamespacedStep] {
+    private static func veth(_ own: IPAddress, _ ranges: LaunchAddressRanges) -> [NamespacedStep] {
         var mesh: [Step] = [
             .up("lo"), .address(AddressPrefix(meshGateway), meshDevice), .up(meshDevice),
             .route(Route(destination: AddressPrefix(own), device: meshDevice)),

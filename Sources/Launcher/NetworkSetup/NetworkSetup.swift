@@ -23,8 +23,8 @@ enum NetworkSetup {
     static func make(
         _ wanted: WorkloadConfiguration.Datapath, own: WorkloadAddresses, pingGroups: ClosedRange<UInt32>,
         hasPortProxy: Bool = false, host: HostSysctls = HostSysctls(), by maker: inout some NetworkMaker
-    ) throws(LaunchFailure) -> SidecarNetwork {
-        var network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
+    ) throws(LaunchFailure) -> SidecarNetworkSetup {
+        var network = SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false)
         if wanted != .slirp { _ = try enter(.mesh, pingGroups, hasVeth: true, &maker) }
         let kernelHasIPv6 = try enter(.workload, pingGroups, hasVeth: wanted != .slirp, &maker)
         if wanted != .slirp {
@@ -35,7 +35,8 @@ enum NetworkSetup {
                 guard wanted == .auto else {
                     throw LaunchFailure(
                         error.description,
-                        fix: "use --datapath slirp, or \(HostKind.current.advice(forModule: "veth"))")
+                        fix: "use --datapath slirp, or \(HostPlatform.current.adviceForMissingModule("veth"))"
+                    )
                 }
                 maker.releaseNamespace(.mesh)
             }
@@ -79,8 +80,8 @@ enum NetworkSetup {
             throw LaunchFailure(
                 error.description,
                 fix: "datapath slirp needs /dev/net/tun: "
-                    + ([.lxc, .container].contains(HostKind.current)
-                        ? HostKind.current.adviceForTUN + HostKind.current.besideModeSuggestion
+                    + ([.lxc, .container].contains(HostPlatform.current)
+                        ? HostPlatform.current.adviceForTUN + HostPlatform.current.besideModeSuggestion
                         : "modprobe tun; chmod 666 /dev/net/tun"))
         }
     }

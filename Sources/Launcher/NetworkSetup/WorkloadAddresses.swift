@@ -9,7 +9,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
     package var v4: UInt32
     /// The IPv6 address, or nil if the trust domain doesn't exist yet.
     package var v6: IPAddress?
-    package var ranges = LaunchRanges()
+    package var ranges = LaunchAddressRanges()
 
     /// The value that a dry run uses if no trust domain exists yet.
     package static let unknown = WorkloadAddresses(v4: 0, v6: nil)
@@ -20,14 +20,14 @@ package struct WorkloadAddresses: Equatable, Sendable {
     }
 
     /// Derives the addresses from the workload's name and `domain`, the trust domain of its certificates.
-    package init(_ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID) {
-        v4 = VirtualAddresses.preferredAddress(workload, instance: instance, domain: domain)
-        v6 = VirtualAddresses.v6(of: v4, domain: domain)
+    package init(_ workload: WorkloadName, instance: InstanceAddressTag? = nil, domain: TrustDomainID) {
+        v4 = VirtualAddressTable.preferredAddress(workload, instance: instance, domain: domain)
+        v6 = VirtualAddressTable.ipv6Address(for: v4, domain: domain)
     }
 
     /// Returns the workload's equivalent addresses in `ranges`.
-    package func moved(to ranges: LaunchRanges) -> WorkloadAddresses {
-        var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.counterpart(of: v4), v6: v6)
+    package func moved(to ranges: LaunchAddressRanges) -> WorkloadAddresses {
+        var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.addressWithSameOffset(as: v4), v6: v6)
         moved.ranges = ranges
         return moved
     }

@@ -1,4 +1,4 @@
-// Chooses a workload's virtual IP range with `RangeChoice`, and stores the result in STATE/addresses/NAMESPACE/NAME.
+// Chooses a workload's virtual IP range with `AddressRangeSelector`, and stores the result in STATE/addresses/NAMESPACE/NAME.
 
 import Glibc
 import Identity
@@ -10,27 +10,27 @@ enum WorkloadRange {
     /// Returns the workload's virtual IP ranges. If `keeps` is true (false in a dry run), the choice is stored for a named workload.
     static func choose(
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, keeps: Bool
-    ) throws(LaunchFailure) -> LaunchRanges {
+    ) throws(LaunchFailure) -> LaunchAddressRanges {
         let workload = configuration.workload
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
-        var choice = RangeChoice(configuration)
+        var choice = AddressRangeSelector(configuration)
         // Check for the workload's records and state data before reading the range file, because a concurrent launch writes the
         // range file first and those directories later.
         choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
             where: Directories.exists)
-        choice.kept = FileBytes.text(file).flatMap {
-            try? MeshRange(parsing: String($0.prefix { !$0.isNewline }))
+        choice.kept = FileBytes.readText(file).flatMap {
+            try? VirtualAddressRange(parsing: String($0.prefix { !$0.isNewline }))
         }
-        switch Directories.environment(LaunchRanges.variable) {
+        switch Directories.environment(LaunchAddressRanges.variable) {
         case nil: break
-        case LaunchRanges.earlier?: choice.isEarlier = true
+        case LaunchAddressRanges.earlier?: choice.isEarlier = true
         case let text?:
-            do { choice.preset = try MeshRange(parsing: text) } catch {
-                throw LaunchFailure("\(LaunchRanges.variable): \(error)", fix: "")
+            do { choice.preset = try VirtualAddressRange(parsing: text) } catch {
+                throw LaunchFailure("\(LaunchAddressRanges.variable): \(error)", fix: "")
             }
         }
-        choice.hostNetworks = hostInterfaceNetworks() + routes(FileBytes.text("/proc/net/route") ?? "")
+        choice.hostNetworks = hostInterfaceNetworks() + routes(FileBytes.readText("/proc/net/route") ?? "")
         let ranges = choice.ranges
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
@@ -40,7 +40,7 @@ enum WorkloadRange {
             )
         }
         // Errors are ignored, so that a full disk doesn't prevent a launch.
-        try? Directory.makeDurably(directory)
+        try? Directory.createDurably(directory)
         // Without the range file, a later launch would see the workload's records and assume that an earlier release created the
         // workload.
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))

@@ -36,7 +36,7 @@ struct ProbeRun {
             "Host: localhost:\(probe.port)", "User-Agent: mesh", "Accept: */*", "Connection: close",
         ]
         let request = HTTPMessageHead.encodeRequest("GET", path, fields: fields)
-        let call = HTTPClient.call(request, on: connection, milliseconds: nil) {
+        let call = HTTPClient.sendRequest(request, on: connection, milliseconds: nil) {
             $0.count >= ProbeRun.lineBytesMaximum || $0.contains(UInt8(ascii: "\n"))
         }
         if let code = call.sendFailure { return "port \(probe.port): \(errorText(code))" }
@@ -55,8 +55,8 @@ struct ProbeRun {
         return found[..<Int(count)].filter { listener in
             let bytes = withUnsafeBytes(of: listener.address) { Array($0.prefix(Int(listener.address_size))) }
             guard listener.port == probe.port, let address = IPAddress(bytes) else { return false }
-            return ListeningScope(address, isIPv6Only: listener.is_ipv6_only != 0)
-                .isReachable(own: IPAddress(v4: own), twin: IPAddress(high: 0, low: 1))
+            return ListenerAddress(address, isIPv6Only: listener.is_ipv6_only != 0)
+                .isReachable(viaIPv4: IPAddress(v4: own), orIPv6: IPAddress(high: 0, low: 1))
         }
     }
 

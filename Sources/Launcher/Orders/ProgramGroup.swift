@@ -19,7 +19,7 @@ struct ProgramGroup {
         /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: OutputLog?
-        /// The program's standard input, if it has an `OpenInput`. All runs of the program share the descriptor.
+        /// The program's standard input, if it has an `PersistentStandardInput`. All runs of the program share the descriptor.
         var input: Int32?
         /// The signal that the program gets in place of SIGTERM.
         var stopSignal = SIGTERM
@@ -75,7 +75,7 @@ struct ProgramGroup {
     mutating func performDueActions() {
         // Repeat, because starting one program may unblock another.
         while true {
-            let orders = programs.dueActions(at: MonotonicTime.current())
+            let orders = programs.takeDueActions(at: MonotonicTime.current())
             for order in orders {
                 switch order {
                 case .start(let index): start(index)
@@ -106,10 +106,11 @@ struct ProgramGroup {
     private mutating func start(_ index: Int) {
         do throws(LaunchFailure) {
             if members[index].input == nil {
-                members[index].input = try OpenInput.descriptor(for: programs.entries[index].program.name)
+                members[index].input = try PersistentStandardInput.descriptor(
+                    for: programs.entries[index].program.name)
             }
             members[index].connection = try requestStart(index)
-            programs.programStarted(index, at: MonotonicTime.current())
+            programs.recordProgramStart(index, at: MonotonicTime.current())
             saveStatuses()
         } catch { handleExit(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
     }
@@ -150,7 +151,7 @@ struct ProgramGroup {
 
     private mutating func readReport(_ index: Int) {
         guard case .packet(let packet) = Packet.receive(from: members[index].connection) else { return }
-        switch try? ProgramReport(canonical: packet.bytes) {
+        switch try? ProgramExecResult(canonical: packet.bytes) {
         case .ended(let status)?: handleExit(index, status, "ended with \(WaitStatus(raw: status).text)")
         case .notStarted(let what, let fix, let code)?:
             handleExit(index, code << 8, "failed to start: \(LaunchFailure(what, fix: fix))")
@@ -162,7 +163,7 @@ struct ProgramGroup {
         if members[index].connection >= 0 { close(members[index].connection) }
         members[index].connection = -1
         let now = MonotonicTime.current()
-        programs.programExited(index, status, at: now)
+        programs.recordProgramExit(index, waitStatus: status, at: now)
         var text = text + (plan.limited?.newKillReason().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
             text += "; restarting in \(Double((due - now).milliseconds) / 1000) s"
@@ -178,10 +179,10 @@ struct ProgramGroup {
     /// Saves the programs' statuses for `mesh ps`.
     private func saveStatuses() {
         let wall = WallTime.current()
-        let standings = programs.statuses(
-            at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
+        let standings = programs.programStatuses(
+            at: MonotonicTime.current(), wallMilliseconds: UInt64(max(0, wall.milliseconds)))
         // Errors are ignored: if the disk is full, the previous statuses remain.
-        try? FileBytes.replace(standingsFile, with: ProgramStatus.encoded(standings), isDurable: false)
+        try? FileBytes.replace(standingsFile, with: ProgramStatus.encodeList(standings), isDurable: false)
     }
 
     /// Drains the remaining output. Call this after all of the workload's processes have exited.

@@ -158,7 +158,7 @@ struct RequestedProcess {
             RequestedPrograms.report(.ended(waitStatus: 0), to: connection)
         }
         _ = mesh_execute(
-            path.cString, CStrings(words).pointers, CStrings(environment.variables).pointers)
+            path.cString, CStringArray(words).pointers, CStringArray(environment.variables).pointers)
         let code = errno
         throw LaunchFailure(
             "cannot execute \(path): \(denialText(code))",

@@ -197,7 +197,7 @@ struct RequestedPrograms {
         report(.notStarted(what: failure.what, fix: failure.fix, exitCode: failure.exitCode), to: connection)
     }
 
-    static func report(_ report: ProgramReport, to connection: Int32) {
+    static func report(_ report: ProgramExecResult, to connection: Int32) {
         Packet.send(report.encoded(), to: connection)
     }
 }

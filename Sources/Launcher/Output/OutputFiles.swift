@@ -28,9 +28,9 @@ struct OutputFiles {
         program: String? = nil
     ) throws(LaunchFailure) {
         self.keeping = keeping
-        let parent = paths.outputDirectory(workload)
+        let parent = paths.logDirectory(workload)
         for number in 0..<Limits.outputDirectoriesMaximum {
-            let directory = "\(parent)/\(MeshPaths.outputDirectoryName(number, program: program))"
+            let directory = "\(parent)/\(MeshPaths.instanceLogDirectoryName(number, program: program))"
             try Directories.createPrivate(directory, owner: owner, setting: "MESH_STATE_DIR")
             let lockPath = directory + "/" + MeshPaths.outputLockName
             let lock = try checked(

@@ -18,7 +18,7 @@ struct DirectoryRecovery {
 
     /// Schedules a check if `signal` is a notification about the instance directory. Returns false for any other signal.
     mutating func handleSignal(_ signal: mesh_signal) -> Bool {
-        guard notice.matches(signal) else { return false }
+        guard notice.isDirectoryNotification(signal) else { return false }
         schedule()
         return true
     }
@@ -26,7 +26,7 @@ struct DirectoryRecovery {
     /// Stops watching and ignores the notification signal. A pending notification could otherwise kill the launcher with the
     /// wrong signal when the launcher re-raises the signal that ended the program.
     mutating func stop() {
-        notice.removeAll()
+        notice.stopWatchingAll()
         signal(notice.signal, SIG_IGN)
     }
 
@@ -40,7 +40,7 @@ struct DirectoryRecovery {
         // Don't retry after a failure if root launched the workload for another user, because the node has also lost that user's
         // right to the workload's name. The missing directory makes the runner restart the launch.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
-        notice.removeAll()
+        notice.stopWatchingAll()
         notice.watch(directory.path, for: .deleted)
         guard !directory.isComplete else { return nil }
         do throws(LaunchFailure) {

@@ -89,8 +89,8 @@ struct FirstSidecar {
     private static func fix(_ code: Int32) -> String {
         switch code {
         case ENOSPC, EUSERS:
-            "raise the sysctl user.max_user_namespaces" + HostKind.current.besideModeSuggestion
-        case EPERM where HostKind.current == .container, ENOSYS: HostKind.adviceForSeccomp
+            "raise the sysctl user.max_user_namespaces" + HostPlatform.current.besideModeSuggestion
+        case EPERM where HostPlatform.current == .container, ENOSYS: HostPlatform.adviceForSeccomp
         case EPERM:
             "enable user namespaces: sysctl kernel.unprivileged_userns_clone=1 (Debian), "
                 + "kernel.apparmor_restrict_unprivileged_userns=0 (Ubuntu); "

@@ -10,13 +10,13 @@ import SystemIO
 import Workloads
 
 struct GatewayPorts {
-    private var sockets: [(line: Publication, descriptor: Int32)]
+    private var sockets: [(line: PortPublication, descriptor: Int32)]
     /// The socket to `mesh forward`; -1 for other launches.
     let channel: Int32
     /// The path of the file that reports the latest bind results to the runner; nil unless this is a host's gateway.
     private let file: String?
-    private var tried: [GatewayPort] = []
-    private var lines: [Publication] = []
+    private var tried: [GatewayPortStatus] = []
+    private var lines: [PortPublication] = []
 
     init(_ plan: LaunchPlan) {
         let lines = plan.configuration.isGateway ? plan.configuration.publish : []
@@ -24,20 +24,20 @@ struct GatewayPorts {
         channel = lines.contains(where: \.isForwarded) ? STDIN_FILENO : -1
         file =
             plan.configuration.workload == .gateway
-            ? plan.instanceDirectory + "/" + GatewayPort.fileName : nil
+            ? plan.instanceDirectory + "/" + GatewayPortStatus.fileName : nil
         if channel >= 0 { Descriptors.makeNonBlocking(channel) }
     }
 
     /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed. Under `mesh
     /// forward`, does nothing until the socket has arrived.
-    mutating func open(_ line: Publication, for sidecar: SidecarSupervision) {
-        if let known = sockets.first(where: { $0.line.sharesSocket(of: line) }) {
+    mutating func open(_ line: PortPublication, for sidecar: SidecarSupervision) {
+        if let known = sockets.first(where: { $0.line.sharesSocket(with: line) }) {
             return sidecar.send(.port(line, failure: 0), [known.descriptor])
         }
         guard channel < 0 else { return }
         let socket = PublishedSockets.bind(line)
-        let port = GatewayPort(line, result: socket >= 0 ? 0 : errno)
-        if !tried.contains(port) { saveResults(tried.filter { !$0.line.sharesSocket(of: line) } + [port]) }
+        let port = GatewayPortStatus(line, result: socket >= 0 ? 0 : errno)
+        if !tried.contains(port) { saveResults(tried.filter { !$0.line.sharesSocket(with: line) } + [port]) }
         guard socket >= 0 else { return sidecar.send(.port(line, failure: port.result ?? 0)) }
         sockets.append((line, socket))
         sidecar.send(.port(line, failure: 0), [socket])
@@ -49,7 +49,7 @@ struct GatewayPorts {
     /// Closes all sockets except those of the `publish` entries in `lines`.
     ///
     /// - Returns: whether any previous entry was changed or removed.
-    mutating func closeAllExcept(_ lines: [Publication]) -> Bool {
+    mutating func closeAllExcept(_ lines: [PortPublication]) -> Bool {
         defer { self.lines = lines }
         saveResults(tried.filter { lines.contains(where: $0.line.sharesSocket) })
         sockets.removeAll { socket in
@@ -60,7 +60,7 @@ struct GatewayPorts {
         return !self.lines.allSatisfy(lines.contains)
     }
 
-    private mutating func saveResults(_ ports: [GatewayPort]) {
+    private mutating func saveResults(_ ports: [GatewayPortStatus]) {
         tried = ports
         if let file {
             try? FileBytes.replace(file, with: CBOR.array(ports.map(\.item)).encoded(), isDurable: false)
@@ -77,7 +77,7 @@ struct GatewayPorts {
             case .end: return false
             case .packet(let packet):
                 guard let socket = packet.descriptors.first,
-                    let line = try? Publication(parsing: String(decoding: packet.bytes, as: UTF8.self))
+                    let line = try? PortPublication(parsing: String(decoding: packet.bytes, as: UTF8.self))
                 else { continue }
                 sockets.append((line, socket))
                 open(line, for: sidecar)

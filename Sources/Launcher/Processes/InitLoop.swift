@@ -154,7 +154,7 @@ struct InitLoop {
         var status: Int32 = 0
         orphans.detectWrapper(at: workload)
         // Read the security label first, because it is unavailable once the process has been reaped.
-        let label: SecurityModule.Label? = SecurityModule.label(of: workload)
+        let label: LinuxSecurityModule.AppArmorLabel? = LinuxSecurityModule.appArmorLabel(of: workload)
         while true {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
@@ -179,7 +179,7 @@ struct InitLoop {
 
     /// Warns that AppArmor may have caused the program's failure. The program's own "Permission denied" would misleadingly
     /// suggest a wrong file owner or mode.
-    private func warnAboutProfile(_ label: SecurityModule.Label) {
+    private func warnAboutProfile(_ label: LinuxSecurityModule.AppArmorLabel) {
         StandardStreams.printError(
             "\(orphans.program) ran under the host's AppArmor profile \(label.profile); "
                 + "check the kernel log for denials (journalctl -k)"

@@ -44,11 +44,12 @@ struct InstanceDirectory {
         try checked(
             FileBytes.overwrite(path + "/" + MeshPaths.configurationName, with: plan.configuration.encoded()))
         if plan.flags != LaunchFlags() {
-            let flags = plan.flags.encoded(of: plan.configuration.workload)
+            let flags = plan.flags.encoded(for: plan.configuration.workload)
             try checked(FileBytes.overwrite(path + "/" + MeshPaths.flagsName, with: flags))
         }
         try checked(
-            FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.fileContents)
+            FileBytes.overwrite(
+                path + "/" + LaunchAddressRanges.fileName, with: plan.ownAddress.ranges.fileContents)
         )
         if let own = InstanceAddressInfo.fromEnvironment {
             try checked(FileBytes.overwrite(path + "/" + InstanceAddressInfo.fileName, with: own.encoded))
@@ -110,7 +111,7 @@ struct InstanceDirectory {
 
     /// Returns the last lines of the sidecar's log for an error message, because the log is deleted with the directory.
     func logTail() -> String {
-        guard let text = FileBytes.text(path + "/" + MeshPaths.sidecarLogName) else { return "" }
+        guard let text = FileBytes.readText(path + "/" + MeshPaths.sidecarLogName) else { return "" }
         return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
     }
 
@@ -123,7 +124,7 @@ struct InstanceDirectory {
     static func removeAbandoned(_ paths: MeshPaths) {
         guard let gate = try? lockInstancesDirectory(paths) else { return }
         defer { close(gate) }
-        for name in FileBytes.names(in: paths.instancesDirectory) {
+        for name in FileBytes.entryNames(inDirectory: paths.instancesDirectory) {
             let directory = paths.instancesDirectory + "/" + name
             let launch = open(directory + "/" + launchName, O_RDONLY | O_CLOEXEC)
             defer { if launch >= 0 { close(launch) } }

@@ -18,7 +18,7 @@ struct LeaseWatch {
 
     /// Returns nil if the launch has no lease.
     init?() {
-        guard let path = Directories.environment(LeaseFile.variableName) else { return nil }
+        guard let path = Directories.environment(LeaseDeadlineFile.variableName) else { return nil }
         self.path = path
     }
 
@@ -26,9 +26,9 @@ struct LeaseWatch {
     @discardableResult
     mutating func refreshDeadline(at now: UInt64) -> Bool {
         if now >= next {
-            next = now &+ LeaseFile.readingDuration.nanoseconds
-            let content = FileBytes.read(path, limit: LeaseFile.bytes, followsLink: false) ?? []
-            if let read = LeaseFile.deadline(in: content)?.nanoseconds, read != deadline,
+            next = now &+ LeaseDeadlineFile.readingDuration.nanoseconds
+            let content = FileBytes.read(path, limit: LeaseDeadlineFile.bytes, followsLink: false) ?? []
+            if let read = LeaseDeadlineFile.decodeDeadline(from: content)?.nanoseconds, read != deadline,
                 mesh_die_at(read) == 0
             {
                 deadline = read

@@ -7,7 +7,7 @@ import Workloads
 enum BuilderReport: Equatable {
     /// The networks are ready. Carries descriptors for the workload's namespace, the mesh-side namespace (veth only) and the TAP
     /// (if any).
-    case network(SidecarNetwork)
+    case network(SidecarNetworkSetup)
     /// Carries a netlink socket of the mesh-side network namespace, used to queue the workload's connection attempts there.
     case dials
     /// Carries a netlink socket of the workload's network namespace, used to queue packets there.
@@ -56,13 +56,13 @@ extension BuilderReport {
 
     init?(_ bytes: [UInt8]) {
         do throws(CBORError) {
-            let (kind, fields) = try CBORFields.message(bytes)
+            let (kind, fields) = try CBORFields.decodeMessage(bytes)
             switch (kind, fields.count) {
             case (3, 3):
                 self = .network(
-                    try SidecarNetwork(
+                    try SidecarNetworkSetup(
                         datapath: fields.enumCase(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2)))
-            case (4, 1): self = .initial(processID: try fields.bitPattern(0))
+            case (4, 1): self = .initial(processID: try fields.int32FromBitPattern(0))
             case (5, 1): self = .failed(try fields.text(0))
             case (6, 0): self = .dials
             case (7, 0): self = .packets
@@ -86,14 +86,14 @@ extension InitReport {
 
     init?(_ bytes: [UInt8]) {
         do throws(CBORError) {
-            let (kind, fields) = try CBORFields.message(bytes)
+            let (kind, fields) = try CBORFields.decodeMessage(bytes)
             switch (kind, fields.count) {
             case (1, 0): self = .prepared
             case (2, 1): self = .failed(try fields.text(0))
-            case (3, 1): self = .notExecuted(code: try fields.bitPattern(0))
-            case (4, 1): self = .stopped(signal: try fields.bitPattern(0))
+            case (3, 1): self = .notExecuted(code: try fields.int32FromBitPattern(0))
+            case (4, 1): self = .stopped(signal: try fields.int32FromBitPattern(0))
             case (5, 0): self = .continued
-            case (6, 1): self = .ended(waitStatus: try fields.bitPattern(0))
+            case (6, 1): self = .ended(waitStatus: try fields.int32FromBitPattern(0))
             default: return nil
             }
         } catch { return nil }
@@ -116,12 +116,12 @@ extension InitCommand {
 
     init?(_ bytes: [UInt8]) {
         do throws(CBORError) {
-            let (kind, fields) = try CBORFields.message(bytes)
+            let (kind, fields) = try CBORFields.decodeMessage(bytes)
             switch (kind, fields.count) {
             case (1, 2):
                 let value = fields[1] == .null ? nil : Int64(bitPattern: try fields.unsigned(1))
-                self = .forward(signal: try fields.bitPattern(0), value: value)
-            case (2, 1): self = .hangUp(signal: try fields.bitPattern(0))
+                self = .forward(signal: try fields.int32FromBitPattern(0), value: value)
+            case (2, 1): self = .hangUp(signal: try fields.int32FromBitPattern(0))
             case (3, 0): self = .serve
             case (4, 0): self = .followHost
             default: return nil

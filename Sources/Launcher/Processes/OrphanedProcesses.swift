@@ -31,7 +31,8 @@ struct OrphanedProcesses {
 
     /// Records whether the program is a helper daemon that has executed another command. Must be called before `process` is reaped.
     mutating func detectWrapper(at process: pid_t) {
-        guard OrphanedProcesses.helpers.contains(program), let name = FileBytes.text("/proc/\(process)/comm")
+        guard OrphanedProcesses.helpers.contains(program),
+            let name = FileBytes.readText("/proc/\(process)/comm")
         else {
             return
         }
@@ -92,15 +93,17 @@ struct OrphanedProcesses {
 
     /// Returns the live processes of this PID namespace, except the current process (init) and those in `sessions`.
     private static func liveProcesses(besides sessions: Set<pid_t>) -> [Process] {
-        FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
-            process in
-            guard let status = ProcessStatus(of: process), !"ZX".utf8.contains(status.state),
-                status.session.map(sessions.contains) != true
-            else { return nil }
-            // Session 0 is the launcher's session, which has no ID in this PID namespace.
-            return Process(
-                name: status.name, isDetached: status.session != 0, isBusy: "RD".utf8.contains(status.state))
-        }
+        FileBytes.entryNames(inDirectory: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }
+            .compactMap {
+                process in
+                guard let status = ProcessStatus(of: process), !"ZX".utf8.contains(status.state),
+                    status.session.map(sessions.contains) != true
+                else { return nil }
+                // Session 0 is the launcher's session, which has no ID in this PID namespace.
+                return Process(
+                    name: status.name, isDetached: status.session != 0,
+                    isBusy: "RD".utf8.contains(status.state))
+            }
     }
 
     /// How to keep each well-known server in the foreground, keyed by process name.

@@ -76,7 +76,7 @@ struct PID1Program {
     }
 
     private func masks() -> SignalMasks? {
-        FileBytes.text("/proc/\(process)/status").flatMap(SignalMasks.init(status:))
+        FileBytes.readText("/proc/\(process)/status").flatMap(SignalMasks.init(status:))
     }
 }
 

@@ -6,7 +6,9 @@ enum ProgramSignal {
     static func send(_ signal: Int32, to process: pid_t) {
         guard kill(process, signal) < 0, errno != ESRCH else { return }
         let reason: String = errorText(errno)
-        let suspect: String? = SecurityModule.denialHint(confining: process) ?? SecurityModule.denialHint()
+        let suspect: String? =
+            LinuxSecurityModule.permissionDenialHint(for: process)
+            ?? LinuxSecurityModule.permissionDenialHint()
         StandardStreams.printError(
             "cannot send signal \(signal) to the program: \(reason)" + (suspect.map { "; \($0)" } ?? ""))
     }

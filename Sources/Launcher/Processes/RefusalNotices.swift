@@ -33,7 +33,7 @@ struct RefusalNotices {
     }
 
     private mutating func record(_ what: String) {
-        guard let (path, name) = history, allowance.take(at: MonotonicTime.current())
+        guard let (path, name) = history, allowance.tryTakeToken(at: MonotonicTime.current())
         else { return }
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return }
@@ -51,7 +51,7 @@ struct RefusalNotices {
     private static var canPrintNow: Bool {
         var settings = termios()
         return tcgetattr(2, &settings) == 0 && settings.c_lflag & tcflag_t(ICANON) != 0
-            && Poll.events(of: .output(2)) & POLLOUT != 0
+            && Poll.pendingEvents(of: .output(2)) & POLLOUT != 0
     }
 }
 

@@ -30,8 +30,8 @@ struct RetainedSockets {
 
     var hasWaitingConnection: Bool {
         sockets.contains {
-            Poll.events(of: .input($0.descriptor)) & POLLIN != 0
-                && Socket.value(.general(SO_ACCEPTCONN), of: $0.descriptor) == 1
+            Poll.pendingEvents(of: .input($0.descriptor)) & POLLIN != 0
+                && Socket.value(.socketLevel(SO_ACCEPTCONN), of: $0.descriptor) == 1
         }
     }
 

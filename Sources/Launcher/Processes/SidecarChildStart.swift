@@ -44,7 +44,7 @@ struct SidecarChildSpawnPlan {
         mesh_set_parent_death_signal(SIGKILL)
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(
-            command[0], CStrings(command).pointers,
+            command[0], CStringArray(command).pointers,
             MeshProcessEnvironment.pointers(for: .confined, own: variables))
         StandardStreams.printError("cannot execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)

@@ -35,7 +35,7 @@ struct SidecarSpawnPlan {
         mesh_set_parent_death_signal(SIGTERM)
         // Exit if the launcher died before the parent-death signal was set.
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
-        let arguments = CStrings([executable])
+        let arguments = CStringArray([executable])
         execve(executable, arguments.pointers, MeshProcessEnvironment.pointers())
         StandardStreams.printError("cannot execute \(executable): \(errorText(errno))")
         _exit(ExitCode.notExecutable)

@@ -51,7 +51,7 @@ struct SidecarSupervision {
     private var readySince: UInt64 = 0
     /// A descriptor for the outer user namespace, in which sidecars run.
     let userNamespace: Int32
-    private var network: (message: SidecarNetwork, descriptors: [Int32])?
+    private var network: (message: SidecarNetworkSetup, descriptors: [Int32])?
     private var workload: pid_t?
     var children = SidecarChildren()
     /// The control sockets of old gateway sidecars that have handed over to a successor, keyed by PID.
@@ -84,7 +84,7 @@ struct SidecarSupervision {
     /// Stores the network's description and sends it to the sidecar.
     ///
     /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP device, if any.
-    mutating func setNetwork(_ message: SidecarNetwork, descriptors: [Int32]) {
+    mutating func setNetwork(_ message: SidecarNetworkSetup, descriptors: [Int32]) {
         network = (message, descriptors)
         sendNetwork()
     }
@@ -251,16 +251,18 @@ struct SidecarSupervision {
         case .stack:
             guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
             let own = IPv4Address(number: plan.ownAddress.v4)
-            arguments = [StackLaunch.subcommand, network.message.datapath.rawValue, own.description]
+            arguments = [
+                StackProcessInterface.subcommand, network.message.datapath.rawValue, own.description,
+            ]
             childDescriptors = [descriptors[0], tap]
             // Stop the old stack first, so that it can't re-enable the TAP offloads.
             children.killAll(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
-        case .scripts: arguments = [ScriptLaunch.subcommand]
-        case .http: arguments = [HTTPLaunch.subcommand]
+        case .scripts: arguments = [ScriptProcessInterface.subcommand]
+        case .http: arguments = [HTTPProcessInterface.subcommand]
         case .state:
-            arguments = [StateLaunch.subcommand]
-            Packet.send(StateLaunch.receipt, to: descriptors[0])
+            arguments = [StateProcessInterface.subcommand]
+            Packet.send(StateProcessInterface.receipt, to: descriptors[0])
         }
         let spawnPlan = SidecarChildSpawnPlan(
             command: [plan.sidecar] + arguments, descriptors: childDescriptors, variables: variables,

@@ -58,7 +58,7 @@ struct SlowStartDiagnosis {
         case "R": return "process \(process) is running"
         case "T", "t": return "process \(process) is stopped"
         default:
-            let place: String = FileBytes.text("/proc/\(process)/wchan") ?? "0"
+            let place: String = FileBytes.readText("/proc/\(process)/wchan") ?? "0"
             return "process \(process) is waiting" + (place == "0" ? "" : " in kernel function \(place)")
         }
     }

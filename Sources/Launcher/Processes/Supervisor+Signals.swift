@@ -41,7 +41,7 @@ extension Supervisor {
     private func beginGracefulStop() {
         guard leaveDeadline == nil else { return }
         let timeout: MonotonicTime.Duration =
-            plan.configuration.isBeside ? BesideMode.drainTimeout : Limits.leavingDuration
+            plan.configuration.isBeside ? StandaloneSidecarMode.drainTimeout : Limits.leavingDuration
         leaveDeadline = MonotonicTime.current().nanoseconds &+ timeout.nanoseconds
         if !sidecar.announceShutdown() { finishGracefulStop() }
     }

@@ -214,7 +214,8 @@ final class Supervisor {
             sidecar.setNetwork(network, descriptors: descriptors)
             if !network.hasTAP, !plan.configuration.egress.isEmpty {
                 StandardStreams.printError(
-                    "warning: egress is unreachable without /dev/net/tun; " + HostKind.current.adviceForTUN)
+                    "warning: egress is unreachable without /dev/net/tun; "
+                        + HostPlatform.current.adviceForTUN)
             }
         case .dials:
             if let socket = descriptors.first { sidecar.setDialQueue(socket) }

@@ -16,7 +16,7 @@ struct WorkloadProcess {
 
     func run() -> Never {
         guard WorkloadProcess.awaitByte(mapped) else { _exit(ExitCode.ownFailure) }
-        SecurityModule.leaveGrantingProfile()
+        LinuxSecurityModule.leaveUnconfinedProfile()
         let transfer: FileTransfer? = plan.image?.transfer
         do throws(LaunchFailure) {
             if plan.identity.isKept {
@@ -31,8 +31,8 @@ struct WorkloadProcess {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
-        let arguments = CStrings(plan.command)
-        let environment = CStrings(WorkloadProcess.withOwnWatchdogPID(plan.environment))
+        let arguments = CStringArray(plan.command)
+        let environment = CStringArray(WorkloadProcess.withOwnWatchdogPID(plan.environment))
         Packet.send(InitReport.prepared.encoded(), to: channel)
         guard WorkloadProcess.awaitByte(start) else { _exit(ExitCode.ownFailure) }
         if let transfer {

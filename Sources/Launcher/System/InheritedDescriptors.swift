@@ -18,7 +18,8 @@ struct InheritedDescriptors {
     /// Classifies all open descriptors and closes the unsafe ones. Must be called before this process opens anything.
     static func captureAndCloseUnsafe() -> InheritedDescriptors {
         var handed = InheritedDescriptors()
-        for descriptor in FileBytes.names(in: "/proc/self/fd").compactMap({ Int32($0) }).sorted()
+        for descriptor in FileBytes.entryNames(inDirectory: "/proc/self/fd").compactMap({ Int32($0) })
+            .sorted()
         where descriptor > 2 {
             let flags = fcntl(descriptor, F_GETFD)
             // Skip the directory listing's own descriptor, which is now closed, and close-on-exec ones, which weren't meant to be

@@ -33,7 +33,7 @@ func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }
 
 /// Returns the message for an errno value. A permission error also names the security module that confines this process, if any.
 func denialText(_ code: Int32) -> String {
-    guard code == EACCES || code == EPERM, let suspect = SecurityModule.denialHint() else {
+    guard code == EACCES || code == EPERM, let suspect = LinuxSecurityModule.permissionDenialHint() else {
         return errorText(code)
     }
     return "\(errorText(code)) (\(suspect))"
@@ -41,7 +41,8 @@ func denialText(_ code: Int32) -> String {
 
 /// Returns advice for a failed namespace or mount call if a container may have denied it; otherwise an empty string.
 func containerAdvice(_ code: Int32) -> String {
-    [EPERM, EACCES, ENOSYS].contains(code) && HostKind.current == .container ? HostKind.adviceForSeccomp : ""
+    [EPERM, EACCES, ENOSYS].contains(code) && HostPlatform.current == .container
+        ? HostPlatform.adviceForSeccomp : ""
 }
 
 /// Returns a system call's result, or throws a `LaunchFailure` if it is negative.

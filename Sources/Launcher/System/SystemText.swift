@@ -46,6 +46,6 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-extension CStrings {
+extension CStringArray {
     init(_ texts: [SystemText]) { self.init(copies: texts.map { strdup($0.cString) }) }
 }

@@ -107,7 +107,7 @@ struct TreePacker {
             write(bytes)
             remaining -= bytes.count
         }
-        write([UInt8](repeating: 0, count: TarHeader.padded(size) - size))
+        write([UInt8](repeating: 0, count: TarHeader.sizeRoundedToBlocks(size) - size))
         if let failure { throw failure }
     }
 

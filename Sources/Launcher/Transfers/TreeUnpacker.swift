@@ -48,7 +48,7 @@ struct TreeUnpacker {
         func parsed<Value>(_ body: () throws(TarFormatError) -> Value) throws(TransferFailure) -> Value {
             do throws(TarFormatError) { return try body() } catch { throw TransferFailure(error.reason) }
         }
-        var overrides = TarHeader.Overrides()
+        var overrides = TarHeader.ExtensionOverrides()
         while true {
             let block: [UInt8] = try read(TarHeader.blockBytes)
             guard var header = try parsed({ () throws(TarFormatError) in try TarHeader(block) }) else {
@@ -61,8 +61,10 @@ struct TreeUnpacker {
             guard header.size <= TarHeader.extensionBytesMaximum else {
                 throw TransferFailure("a tar header is too long")
             }
-            let content: [UInt8] = try read(TarHeader.padded(header.size))
-            try parsed { () throws(TarFormatError) in try overrides.add(header, content.prefix(header.size)) }
+            let content: [UInt8] = try read(TarHeader.sizeRoundedToBlocks(header.size))
+            try parsed { () throws(TarFormatError) in
+                try overrides.applyExtensionHeader(header, content.prefix(header.size))
+            }
         }
     }
 
@@ -140,7 +142,7 @@ struct TreeUnpacker {
             guard FileBytes.write(bytes, to: file) else { throw TransferFailure("write", path) }
             remaining -= bytes.count
         }
-        _ = try read(TarHeader.padded(size) - size)
+        _ = try read(TarHeader.sizeRoundedToBlocks(size) - size)
     }
 
     private func setAttributes(of file: Int32, _ path: [UInt8], _ header: TarHeader) throws(TransferFailure) {

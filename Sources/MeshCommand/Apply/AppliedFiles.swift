@@ -77,7 +77,7 @@ struct AppliedFiles {
             let project =
                 FileStatus(real + "/Procfile") == nil ? ComposeDirectory.composeFile(in: typed) : nil
             if let project { composed.append(project) }
-            for name in FileBytes.names(in: real) where AppliedFiles.hasSupportedName(name) {
+            for name in FileBytes.entryNames(inDirectory: real) where AppliedFiles.hasSupportedName(name) {
                 if project != nil, ComposeDirectory.isDefaultFileName(name) { continue }
                 let file = "\(real)/\(name)"
                 guard FileStatus(file)?.isDirectory == false else { continue }
@@ -333,7 +333,7 @@ struct AppliedFiles {
         mounts = try AppliedMounts(&workloads, paths)
     }
 
-    var dataSettings: [WorkloadName: DataSettings] {
+    var dataSettings: [WorkloadName: VolumeDataSettings] {
         Dictionary(workloads.map { ($0.spec.workload, $0.spec.placement.data) }) { first, _ in first }
     }
 

@@ -40,7 +40,7 @@ struct BundleContent {
         var table = Table(["FILE", ">BYTES"])
         for file in files { table.add([file.name, "\(file.text.utf8.count)"]) }
         return
-            "mesh bundle of \(WallTime.rfc3339(seconds: now)), mesh \(Release.version)\n\(redacted) values "
+            "mesh bundle of \(WallTime.rfc3339(seconds: now)), mesh \(MeshRelease.version)\n\(redacted) values "
             + "that look like secrets were redacted; no key was read.\n\n" + table.text
     }
 
@@ -114,7 +114,7 @@ struct BundleContent {
         uname(&name)
         let release = (try? FileContent.read("/etc/os-release", atMost: 4096)) ?? []
         let kernel = [field(&name.sysname), field(&name.release), field(&name.version), field(&name.machine)]
-        return "mesh \(Release.version)\n\(kernel.joined(separator: " "))\n"
+        return "mesh \(MeshRelease.version)\n\(kernel.joined(separator: " "))\n"
             + String(decoding: release, as: UTF8.self)
     }
 

@@ -17,12 +17,12 @@ enum HostChecks {
     }
 
     private static func checkAppArmor() -> Finding? {
-        guard let hasProfile = SecurityModule.hasImageProfile else { return nil }
+        guard let hasProfile = LinuxSecurityModule.hasImageProfile else { return nil }
         guard !hasProfile else { return .ok("AppArmor", "the host's profiles don't apply inside images") }
         let settle: String = Directory.parent(of: ProgramSearch.ownDirectory) + "/lib/mesh/settle"
         return .note(
             "AppArmor",
-            "the profile \(SecurityModule.imageProfile) isn't loaded, so programs in images get the "
+            "the profile \(LinuxSecurityModule.imageProfile) isn't loaded, so programs in images get the "
                 + "host's profile for the same path",
             fix: access(settle, X_OK) == 0 ? "as root: \(settle) install" : "install mesh as root")
     }

@@ -78,7 +78,7 @@ enum InstanceChecks {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil }) else {
             return []
         }
-        return (AddressBook(paths)?.collisions ?? []).map { instance, other in
+        return (VirtualAddressDirectory(paths)?.collisions ?? []).map { instance, other in
             .bad(
                 "addresses", "\(instance) has the same address as \(other), and is omitted from lists",
                 fix: "apply the file of \(instance.workload) again to restart it with new addresses")

@@ -44,9 +44,10 @@ enum NamespaceChecks {
             subject, "cannot be created: \(why)",
             fix: code == ENOSPC
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
-                : HostKind.current == .lxc
-                    ? HostKind.lxc.adviceForProcMount
-                    : SecurityModule.denialHint() ?? "in a container, " + HostKind.adviceForSeccomp)
+                : HostPlatform.current == .lxc
+                    ? HostPlatform.lxc.adviceForProcMount
+                    : LinuxSecurityModule.permissionDenialHint() ?? "in a container, "
+                        + HostPlatform.adviceForSeccomp)
     }
 
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
@@ -78,7 +79,7 @@ enum NamespaceChecks {
         case let code?:
             return .bad(
                 subject, "cannot mount their own /proc: \(errorText(code))",
-                fix: HostKind.current.adviceForProcMount)
+                fix: HostPlatform.current.adviceForProcMount)
         }
     }
 
@@ -92,11 +93,11 @@ enum NamespaceChecks {
         case EOPNOTSUPP?:
             return .note(
                 subject, "the kernel has no veth devices, so the datapath is slirp",
-                fix: HostKind.current.advice(forModule: "veth"))
+                fix: HostPlatform.current.adviceForMissingModule("veth"))
         case let code?:
             return .note(
                 subject, "cannot create a veth device (\(errorText(code))), so the datapath is slirp",
-                fix: HostKind.current.advice(forModule: "veth"))
+                fix: HostPlatform.current.adviceForMissingModule("veth"))
         }
     }
 
@@ -107,7 +108,7 @@ enum NamespaceChecks {
         guard let status = FileStatus(path) else {
             return .note(
                 subject, "\(path) is missing, \(without)",
-                fix: HostKind.current.adviceForTUN)
+                fix: HostPlatform.current.adviceForTUN)
         }
         guard status.isCharacterDevice else {
             return .note(
@@ -123,11 +124,11 @@ enum NamespaceChecks {
         if let code = probe.tap, code != 0 {
             return .note(
                 subject, "cannot create a TAP device (\(errorText(code))), \(without)",
-                fix: HostKind.current.advice(forModule: "tun"))
+                fix: HostPlatform.current.adviceForMissingModule("tun"))
         }
-        guard dlopen(StackLaunch.library, RTLD_LAZY) != nil else {
+        guard dlopen(StackProcessInterface.library, RTLD_LAZY) != nil else {
             return .note(
-                subject, "\(StackLaunch.library) can't be loaded, \(without)",
+                subject, "\(StackProcessInterface.library) can't be loaded, \(without)",
                 fix: "as root: apt install libslirp0")
         }
         guard status.permissions == 0o666 else {

@@ -154,7 +154,7 @@ struct ComposeTranslation {
         return CommandOutput(
             text: request.value(.format) == "json"
                 ? "\(JSON.object(["version": .text("v" + number)]))\n"
-                : "Docker Compose version v\(number) (mesh \(Release.version))\n")
+                : "Docker Compose version v\(number) (mesh \(MeshRelease.version))\n")
     }
 
     /// Asks the user to confirm the removal. As with docker compose, no answer means no.

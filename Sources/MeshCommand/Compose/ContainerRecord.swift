@@ -21,7 +21,7 @@ struct ContainerRecord {
 
     var json: JSON {
         let name: String = outline.containerName(of: container.service, number: container.number)
-        let ports: [Publication] = container.publications
+        let ports: [PortPublication] = container.publications
         let publishers: [JSON] = ports.map {
             .object([
                 "URL": .text($0.address?.description ?? "0.0.0.0"), "TargetPort": .number(Int($0.target)),
@@ -131,7 +131,7 @@ struct ContainerRecord {
     }
 }
 
-extension Publication {
+extension PortPublication {
     var protocolName: String { port.protocol == .udp ? "udp" : "tcp" }
 
     var hostAddress: String {

@@ -39,7 +39,7 @@ struct ServiceContainer {
         return program?.image.name ?? configuration?.image.name ?? service.image
     }
 
-    var publications: [Publication] {
+    var publications: [PortPublication] {
         state == .running ? (spec.configurationWithoutPeers?.publish ?? []) + spec.published : []
     }
 }
@@ -62,7 +62,7 @@ struct RunningProject {
     }
 
     /// Returns a view of another project that reuses this value's runner connection and specs.
-    func withProject(_ identity: ProjectIdentity) -> RunningProject {
+    func withProject(_ identity: ComposeProjectIdentity) -> RunningProject {
         var project: RunningProject = self
         project.outline = ProjectOutline(identity)
         project.outline.addDeployedServices(specs)

@@ -112,7 +112,7 @@ struct ServiceReport {
         }
         let parts: [Substring] = (request.command.first ?? "").split(separator: "/")
         let kind: String = parts.dropFirst().first.map(String.init) ?? request.value(.protocol) ?? "tcp"
-        let ports: [Publication] = container.publications
+        let ports: [PortPublication] = container.publications
         guard
             let found = ports.first(where: { "\($0.target)"[...] == parts.first && $0.protocolName == kind })
         else {
@@ -196,9 +196,10 @@ struct ServiceReport {
         let (pattern, rows): (String?, [WorkloadName: [PsRow]]) = (
             try filterValue("name"), try project.statusRows()
         )
-        let identities: [ProjectIdentity] = try KnownProjects(request.paths).all().map(\.identity).sorted {
-            $0.name < $1.name
-        }
+        let identities: [ComposeProjectIdentity] = try KnownProjects(request.paths).all().map(\.identity)
+            .sorted {
+                $0.name < $1.name
+            }
         var records: [JSON] = []
         for identity in identities where pattern.map({ identity.name.contains($0) }) ?? true {
             let other: RunningProject = project.withProject(identity)

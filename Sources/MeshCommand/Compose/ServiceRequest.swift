@@ -34,7 +34,7 @@ struct ServiceRequest {
             ?? ComposeEnvironment.commandVariables(request.selection)["COMPOSE_PROJECT_NAME"]
         let hasFile: Bool = (try? ComposeDirectory.filesToApply([], request.selection)) != nil
         if request.verb == .ls {
-            outline = ProjectOutline(ProjectIdentity(writtenName: ""))
+            outline = ProjectOutline(ComposeProjectIdentity(writtenName: ""))
         } else if let typed = request.selection.projectName, !typed.isEmpty, request.selection.file.isEmpty {
             outline = try ServiceRequest.wholeProject(called: typed, request)
         } else if let name, !name.isEmpty, !hasFile {

@@ -32,7 +32,9 @@ enum EgressNotes {
     static func missingEntries(
         _ configuration: WorkloadConfiguration, only host: String? = nil
     ) -> [(host: String, error: ConfigurationError)] {
-        let listed = Set(configuration.egress.compactMap(\.host)).filter { !NetworkLiteral.isAddress($0) }
+        let listed = Set(configuration.egress.compactMap(\.host)).filter {
+            !NetworkAddressSyntax.isAddress($0)
+        }
         let hosts = listed.filter { host == nil || $0 == host }.sorted()
         let answers = hosts.map { BackgroundDNSLookup.begin($0) }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
@@ -95,7 +97,7 @@ private struct BackgroundDNSLookup {
     }
 
     private static func addresses(of host: String) -> [UInt32] {
-        let found = (try? ResolvedAddress.all(of: host, family: AF_INET)) ?? []
+        let found = (try? ResolvedAddress.resolveAll(of: host, family: AF_INET)) ?? []
         return found.prefix(64).compactMap { $0.endpoint?.address.v4 }
     }
 }

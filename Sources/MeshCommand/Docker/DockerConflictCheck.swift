@@ -29,7 +29,7 @@ struct DockerConflictCheck {
     /// Throws if the project's containers are in docker rather than in mesh. In that case `stop` must not report success, and
     /// `start` must not add a second writer to the bind mounts.
     func rejectProjectInDocker(_ outline: ProjectOutline) throws(CommandError) {
-        let name: String = ProjectIdentity.normalized(outline.name)
+        let name: String = ComposeProjectIdentity.normalized(outline.name)
         guard request.verb != .ls, !name.isEmpty, let client else { return }
         let existing: [WorkloadName] = StoredOrders.specs(in: request.paths).keys.filter {
             $0.namespace == outline.namespace
@@ -68,7 +68,7 @@ struct DockerConflictCheck {
             "ps", "--all", "--filter", "label=\(label).working_dir=\(real)", "--format",
             "{{.Label \"\(label)\"}}",
         ])
-        let former: String = ProjectIdentity.normalized(
+        let former: String = ComposeProjectIdentity.normalized(
             real.split(separator: "/").last.map(String.init) ?? "")
         guard former != compose.plan.project.dockerName, names?.contains(former) == true else { return }
         throw CommandError(

@@ -23,7 +23,7 @@ struct DockerTagRecord {
     ///
     /// - Parameter json: the output of `docker image inspect`.
     func verdict(on json: JSON, against own: ImageFacts?) -> ImageFacts.ImportDecision {
-        let words: [String] = (FileBytes.text(file) ?? "").split(separator: " ").map(String.init)
+        let words: [String] = (FileBytes.readText(file) ?? "").split(separator: " ").map(String.init)
         let isSame: Bool = words.first == json["Id"].text
         let isChanged: Bool = words.count == 2 && !isSame && Int(words[1]) == own?.named
         let verdict: ImageFacts.ImportDecision = ImageFacts(docker: json).verdict(
@@ -35,7 +35,7 @@ struct DockerTagRecord {
     /// the record is missing.
     func record(_ id: String, beside own: ImageFacts?) {
         let text: String = "\(id) \(own?.named ?? 0)"
-        guard FileBytes.text(file) != text else { return }
+        guard FileBytes.readText(file) != text else { return }
         try? PrivateDirectory.make(paths.composeDirectory, in: paths)
         try? KeyFiles.replace(file, Array(text.utf8))
     }

@@ -31,7 +31,7 @@ struct PruneDocker: Command {
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let known = KnownProjects(paths)
-        let identity: ProjectIdentity = try known.project(
+        let identity: ComposeProjectIdentity = try known.project(
             for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
         ).identity
         var record = try DockerImportRecord(of: identity.namespace, paths, locks: true)

@@ -49,7 +49,7 @@ struct DockerNames {
             StoredOrders.specs(in: paths), try known.volumes()
         )
         for project in try known.all() where !project.isEjected {
-            let identity: ProjectIdentity = project.identity
+            let identity: ComposeProjectIdentity = project.identity
             let record = try DockerImportRecord(of: identity.namespace, paths, locks: false)
             var outline = ProjectOutline(identity)
             outline.addDeployedServices(specs)
@@ -72,7 +72,7 @@ struct DockerNames {
 
     private mutating func add(
         _ service: ProjectOutline.Service, of spec: WorkloadSpec, _ outline: ProjectOutline,
-        _ identity: ProjectIdentity
+        _ identity: ComposeProjectIdentity
     ) {
         var count: UInt32 = DockerNames.hostsMaximum
         if case .number(let number) = spec.placement.count {
@@ -86,7 +86,7 @@ struct DockerNames {
                 service.containerName == nil ? ["\(outline.name)_\(service.name)_\(number + 1)"] : []
             // Also accept the name from an earlier release, which named the project after a symbolic link's target.
             let former: String =
-                "\(ProjectIdentity.name(of: identity.writtenName))-\(service.name)-\(number + 1)"
+                "\(ComposeProjectIdentity.name(of: identity.writtenName))-\(service.name)-\(number + 1)"
             containers.append(
                 Container(
                     project: outline.name, service: service.name, instance: "\(spec.workload).\(number + 1)",

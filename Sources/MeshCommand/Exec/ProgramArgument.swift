@@ -14,7 +14,7 @@ enum ProgramArgument {
                 Instance(directory: $0, status: .failure(.gone), paths: paths).matchesName(text)
             })
         else { return nil }
-        let name = MeshNames.replacingUnderscores(text)
+        let name = MeshDNSNames.replacingUnderscores(text)
         let specs = StoredOrders.specs(in: paths)
         guard ManagedNames.matching(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in

@@ -22,7 +22,8 @@ struct StoppedInstanceFiles {
         guard (try? Instance.named(text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
         let names: [WorkloadName] = ManagedNames.matching(
-            MeshNames.replacingUnderscores(text.prefix { $0 != "." }.description), among: Array(specs.keys))
+            MeshDNSNames.replacingUnderscores(text.prefix { $0 != "." }.description), among: Array(specs.keys)
+        )
         guard names.count == 1, let spec = specs[names[0]] else { return nil }
         (slot, self.paths) = (Slot(names[0], InstanceName(text).number ?? 0), paths)
         self.spec = spec
@@ -72,7 +73,9 @@ struct StoppedInstanceFiles {
         configuration.command = ["cp"]
         var mounts: [Mount] = spec.mounts
         for index in mounts.indices
-        where mounts[index].files.map({ FileStatus(paths.projectTree($0.digest)) != nil }) == true {
+        where mounts[index].files.map({ FileStatus(paths.unpackedProjectDirectory($0.digest)) != nil })
+            == true
+        {
             mounts[index].files?.path = ""
         }
         // Pass the same image and mounts as for a normal start, or the launcher would reject the instance's saved filesystem changes.

@@ -61,7 +61,7 @@ extension Explain {
 
 extension WorkloadConfiguration {
     /// Returns whether a published port forwards its clients to `port` of `callee`.
-    fileprivate func forwards(_ publication: Publication, to callee: WorkloadName, _ port: ServicePort)
+    fileprivate func forwards(_ publication: PortPublication, to callee: WorkloadName, _ port: ServicePort)
         -> Bool
     {
         guard publication.port.protocol == port.protocol else { return false }

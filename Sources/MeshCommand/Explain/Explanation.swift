@@ -157,7 +157,7 @@ struct Explanation {
             for peer in peers {
                 let served: ServicePort =
                     (peer.workload == .outsideClients && port.protocol == .tcp
-                        ? configuration.httpPort(leadingTo: port.port) : nil) ?? port
+                        ? configuration.httpPort(forProgramPort: port.port) : nil) ?? port
                 let grant: RequestGrant = DecisionPreview.allowedRequests(
                     callee.end, from: peer, isMarkedOutside: isOutside, port: served, at: Explain.now)
                 if let request {
@@ -265,7 +265,7 @@ struct Explanation {
         }
         lines += notes.map { "  \($0)" }
         if case .outside(let host, _) = destination, verdict == .denied,
-            NetworkLiteral.isAddress(host)
+            NetworkAddressSyntax.isAddress(host)
         {
             lines.append(
                 "  (an address is also allowed while a name listed in egress resolves to it)")

@@ -27,7 +27,7 @@ struct GuestCertificateClient {
         grant: TrustGrant, address: JoinToken.Address
     ) {
         let secret: InvitationSecret = token.code.secret
-        let request: [UInt8] = TrustRequest(host: name, issuerKey: key.publicKey).signed(by: key)
+        let request: [UInt8] = IssuerCertificateRequest(host: name, issuerKey: key.publicKey).signed(by: key)
         let handshakes: [JoinDialler.Handshake] = [
             .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
                 GuestRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
@@ -87,7 +87,7 @@ struct GuestCertificateClient {
                 fix: "use a token from mesh invite --guests --may-run \(other)")
         }
         let grant = TrustGrant(bundle: newest, discoveryKey: given.discoveryKey, issuer: given.issuer)
-        if let objection = grant.validationError(to: key.publicKey, at: .current()) {
+        if let objection = grant.validationError(forIssuerKey: key.publicKey, at: .current()) {
             throw CommandError("the certificate from \(address) is invalid: \(objection)", fix: fix)
         }
         return grant

@@ -168,8 +168,8 @@ struct GuestRemoval {
             )
         }
         let cut: [KnownGuest] = late.filter { guest in
-            roster.isRemoved(guest.rootKeyID)
-                && !roster.stillCertifies(guest.issuerKeyID, of: guest.rootKeyID)
+            roster.isRootRemoved(guest.rootKeyID)
+                && !roster.isKeyStillCertified(guest.issuerKeyID, byRemovedRoot: guest.rootKeyID)
         }
         if case let renewing = cut.filter(\.renewsAnywhere), !renewing.isEmpty {
             notes.append(

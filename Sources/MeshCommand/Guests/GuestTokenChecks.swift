@@ -72,7 +72,7 @@ struct GuestTokenChecks {
             token.addresses.contains { !$0.isOfHost }
             || review.joinableHosts(of: token).contains { $0.name == token.manager }
         if !earlier.isEmpty, review.state(of: token) == .active,
-            !bundle.roster.isActive(token.signer) || !isManagerAtAddress
+            !bundle.roster.isRootActive(token.signer) || !isManagerAtAddress
                 || !hosts.contains(where: { $0.name == token.manager && $0.isHere })
         {
             return .bad(

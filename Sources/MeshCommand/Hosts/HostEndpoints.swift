@@ -11,11 +11,11 @@ enum HostEndpoints {
     /// Parses an IP address or a host name, with an optional port that defaults to `usual`.
     static func parse(_ text: String, port usual: UInt16) throws(CommandError) -> JoinToken.Address {
         var text = text
-        let isBare = NetworkLiteral.isAddress(text) || !text.contains(":")
+        let isBare = NetworkAddressSyntax.isAddress(text) || !text.contains(":")
         if isBare { text = text.contains(":") ? "[\(text)]:\(usual)" : "\(text):\(usual)" }
         do throws(ConfigurationError) {
-            _ = try ConfigurationGrammar.seed(text)
-            let (host, port) = try ConfigurationGrammar.hostAndPort(text, fix: "use address:port")
+            _ = try ConfigurationGrammar.validateSeed(text)
+            let (host, port) = try ConfigurationGrammar.parseHostAndPort(text, fix: "use address:port")
             if let address = IPAddress(spelled: host) { return .endpoint(Endpoint(address, port)) }
             return .name(host.lowercased(), port: port)
         } catch {

@@ -142,7 +142,7 @@ struct HostRemoval {
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
         return (rootsToRetire + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : []))
             .filter(
-                roster.isActive)
+                roster.isRootActive)
     }
 
     /// The number of additional IDs that the statement retiring the root can list as still valid.
@@ -193,12 +193,12 @@ struct HostRemoval {
         // Where possible, also re-sign the deployment orders that depend on previously removed roots, because the trust bundle
         // eventually forgets those roots.
         let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
-        let movesOn = ownRoot.map { roster.isActive($0) && !roots.contains($0) } ?? false
+        let movesOn = ownRoot.map { roster.isRootActive($0) && !roots.contains($0) } ?? false
         return try SignatureRenewal.signAgain(paths) { certificate in
             certificate.revocableKeyIDs.contains(where: revoked.contains)
                 || roots.contains(certificate.issuerKeyID)
                     && !stayingKeys.contains(certificate.signingKey.keyID)
-                || movesOn && roster.isRemoved(certificate.issuerKeyID)
+                || movesOn && roster.isRootRemoved(certificate.issuerKeyID)
         }
     }
 
@@ -216,7 +216,7 @@ struct HostRemoval {
                     + "on a manager"
             ]
         }
-        let isManager = roots.contains(where: managers.roster.isActive)
+        let isManager = roots.contains(where: managers.roster.isRootActive)
         let kept = isManager ? Array(remainingHostKeys) + revoked.dropFirst() + guests : []
         guard kept.count <= Limits.managerKeptMaximum else {
             return [

@@ -104,7 +104,8 @@ struct HostsBackup: Command {
         let run = try UserNamespaceRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
             through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
-                while case let piece = FileBytes.read(pipe, upTo: PassphraseSeal.pieceBytesMaximum) ?? [],
+                while case let piece = FileBytes.read(pipe, upTo: PassphraseStreamCipher.pieceBytesMaximum)
+                    ?? [],
                     !piece.isEmpty
                 {
                     try sealed.write(piece)

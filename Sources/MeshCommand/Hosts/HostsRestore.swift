@@ -117,11 +117,11 @@ struct HostsRestore: Command {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
-            guard Durable.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
+            guard DurableFileOperations.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
         DomainChange.stopNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
-        let names = FileBytes.names(in: draft)
+        let names = FileBytes.entryNames(inDirectory: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
         where FileStatus("\(paths.state)/\(name)") != nil {
             try KeyFiles.makeDirectory(aside)
@@ -157,7 +157,9 @@ struct HostsRestore: Command {
         var new = old
         new.listen = []
         for text in old.listen {
-            guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { continue }
+            guard let (host, port) = try? ConfigurationGrammar.parseHostAndPort(text, fix: "") else {
+                continue
+            }
             let isKept = ["::", "0.0.0.0", "::1"].contains(host) || host.hasPrefix("127.")
             let next = isKept ? text : (try? ListeningPort.listenAddress(port)) ?? text
             if !new.listen.contains(next) { new.listen.append(next) }

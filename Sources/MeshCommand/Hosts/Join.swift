@@ -126,7 +126,7 @@ struct Join: Command {
         }
         let secret = try KeyFiles.readKey(paths.requestedKeyFile)
         let key = SigningKeyPair(seed: secret)
-        let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
+        let request = IssuerCertificateRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
         let (grant, inviter, isInvited) = try call.validatedAdmission(by: code, of: key.publicKey)
 
@@ -173,7 +173,7 @@ struct Join: Command {
         let listening = try ListeningPort(paths, desired: port)
         let secret = try KeyFiles.readKey(paths.issuerKeyFile)
         let key = SigningKeyPair(seed: secret)
-        let request = TrustRequest(host: name, issuerKey: key.publicKey)
+        let request = IssuerCertificateRequest(host: name, issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key, former: former)
         let (grant, inviter, _) = try call.validatedAdmission(by: code, of: key.publicKey)
         // Verify that the identity is unchanged, because an inviter on release 0.2.0 treats a renewal as a new host's request.
@@ -244,7 +244,7 @@ struct Join: Command {
     }
 
     private static func ownName() -> String {
-        WorkloadName.hostLabel(ownHostName())
+        WorkloadName.dnsLabel(fromHostName: ownHostName())
     }
 }
 

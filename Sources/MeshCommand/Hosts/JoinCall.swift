@@ -14,7 +14,10 @@ struct JoinCall {
     let answer: JoinAnswer
 
     /// - Parameter former: the host's expired certificate, if it is requesting a renewal.
-    init(_ code: JoinToken, _ request: TrustRequest, signedBy key: SigningKeyPair, former: Certificate? = nil)
+    init(
+        _ code: JoinToken, _ request: IssuerCertificateRequest, signedBy key: SigningKeyPair,
+        former: Certificate? = nil
+    )
         throws(CommandError)
     {
         let handshake = JoinDialler.Handshake(secret: code.secret) {
@@ -42,7 +45,7 @@ struct JoinCall {
                     "the trust domain of the host at \(address) does not match the token",
                     fix: "don't trust that host; create a new join token on the intended host")
             }
-            if let objection = grant.validationError(to: key, at: KeyFiles.now()) {
+            if let objection = grant.validationError(forIssuerKey: key, at: KeyFiles.now()) {
                 throw CommandError(
                     "cannot join: the certificate that \(inviter) issued is invalid: \(objection)",
                     fix: "create a new join token")

@@ -110,7 +110,7 @@ struct JoinDialler {
             if case .endpoint(let endpoint) = address { return [endpoint] }
             return []
         }
-        let found = (try? ResolvedAddress.all(of: name, port: port))?.prefix(4).map(\.endpoint) ?? []
+        let found = (try? ResolvedAddress.resolveAll(of: name, port: port))?.prefix(4).map(\.endpoint) ?? []
         return found.isEmpty ? [nil] : found
     }
 

@@ -19,7 +19,9 @@ struct ListeningPort {
         file = paths.nodeConfigurationFile
         let configuration = try NodeConfigFile.configuration(file)
         let ports = configuration.listen.compactMap { (text: String) -> UInt16? in
-            guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { return nil }
+            guard let (host, port) = try? ConfigurationGrammar.parseHostAndPort(text, fix: "") else {
+                return nil
+            }
             return host.hasPrefix("127.") || host == "::1" ? nil : port
         }
         if let port = ports.first {

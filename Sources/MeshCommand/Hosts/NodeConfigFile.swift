@@ -34,7 +34,7 @@ enum NodeConfigFile {
         new.listen += listen.filter { !old.listen.contains($0) }
         new.seeds += seeds.filter { !old.seeds.contains($0) }
         new.seeds = Array(new.seeds.suffix(Limits.nodeSeedsMaximum))
-        if old.discover.isEmpty { new.discover = NodeConfiguration.Discovery.usual.map(\.rawValue) }
+        if old.discover.isEmpty { new.discover = NodeConfiguration.DiscoveryMethod.usual.map(\.rawValue) }
         guard new != old else { return }
         let bytes = FileStatus(file) == nil ? [] : try FileContent.read(file, atMost: .max)
         let text = editedText(String(decoding: bytes, as: UTF8.self), from: old, to: new)
@@ -52,7 +52,9 @@ enum NodeConfigFile {
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
-        guard chmod(file, 0o644) == 0, Durable.sync(file) else { throw DiskSpace.writeError(file) }
+        guard chmod(file, 0o644) == 0, DurableFileOperations.sync(file) else {
+            throw DiskSpace.writeError(file)
+        }
     }
 
     private static func lists(_ configuration: NodeConfiguration) -> [(name: String, entries: [String])] {

@@ -1,4 +1,4 @@
-// Reads and writes a passphrase-encrypted file (see `PassphraseSeal`), and obtains the passphrase from the user.
+// Reads and writes a passphrase-encrypted file (see `PassphraseStreamCipher`), and obtains the passphrase from the user.
 
 import ArgumentParser
 import Glibc
@@ -50,12 +50,14 @@ struct PassphraseOptions: ParsableArguments {
 final class PassphraseEncryptedFile {
     private let path: String
     private let descriptor: Int32
-    private var seal: PassphraseSeal
+    private var seal: PassphraseStreamCipher
 
     /// Creates a new encrypted file that only its owner can access.
     init(creating path: String, passphrase: [UInt8]) throws(CommandError) {
-        let salt = try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
-        seal = try PassphraseEncryptedFile.seal(PassphraseSeal.header(salt: salt), passphrase)
+        let salt = try KeyFiles.randomKey().withUnsafeBytes {
+            Array($0.prefix(PassphraseStreamCipher.saltByteCount))
+        }
+        seal = try PassphraseEncryptedFile.seal(PassphraseStreamCipher.header(salt: salt), passphrase)
         try KeyFiles.create(path, seal.header)
         self.path = path
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
@@ -67,8 +69,8 @@ final class PassphraseEncryptedFile {
             throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check the path")
         }
         do {
-            let header = FileBytes.read(descriptor, upTo: PassphraseSeal.headerByteCount) ?? []
-            guard PassphraseSeal.isHeader(header) else {
+            let header = FileBytes.read(descriptor, upTo: PassphraseStreamCipher.headerByteCount) ?? []
+            guard PassphraseStreamCipher.isHeader(header) else {
                 throw CommandError(
                     "\(path) is not a host backup", fix: "specify a file created by mesh hosts backup")
             }
@@ -83,9 +85,10 @@ final class PassphraseEncryptedFile {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(CommandError) -> PassphraseSeal
+    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(CommandError)
+        -> PassphraseStreamCipher
     {
-        guard let seal = PassphraseSeal(header: header, passphrase: passphrase) else {
+        guard let seal = PassphraseStreamCipher(header: header, passphrase: passphrase) else {
             throw CommandError("cannot derive a key from the passphrase", fix: "free 64 MiB of memory")
         }
         return seal
@@ -101,7 +104,7 @@ final class PassphraseEncryptedFile {
 
     /// Reads and decrypts the next chunk. Returns an empty chunk at the end, and nil if the passphrase is wrong or the file is damaged.
     func readChunk() -> [UInt8]? {
-        PassphraseSeal.pieceLength(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
+        PassphraseStreamCipher.decodeChunkLength(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
             seal.open(FileBytes.read(descriptor, upTo: $0) ?? [])
         }
     }

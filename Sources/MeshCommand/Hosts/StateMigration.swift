@@ -31,10 +31,10 @@ struct StateMigration {
     /// several replicas here, is reported and left in place.
     mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
-        for namespace in FileBytes.names(in: data) {
-            for name in FileBytes.names(in: "\(data)/\(namespace)") {
+        for namespace in FileBytes.entryNames(inDirectory: data) {
+            for name in FileBytes.entryNames(inDirectory: "\(data)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                let slots = FileBytes.names(in: paths.stateDataDirectory(workload)).filter {
+                let slots = FileBytes.entryNames(inDirectory: paths.stateDataDirectory(workload)).filter {
                     $0.hasPrefix("slot-")
                 }
                 guard !slots.isEmpty else { continue }
@@ -58,7 +58,7 @@ struct StateMigration {
         for state in kept {
             let old = paths.stateDataDirectory(state.workload)
             let aside = "\(directory)/\(state.workload.namespace).\(state.workload.name)"
-            guard Durable.rename(old, to: aside) else {
+            guard DurableFileOperations.rename(old, to: aside) else {
                 noteFailure(state.workload, "can't be moved: \(errorText(errno))")
                 continue
             }
@@ -67,7 +67,7 @@ struct StateMigration {
                 _ = try (StateImportCommand.parse(words)).makeOutput()
                 notes.append("the state of \(state.workload) was migrated; the original is in \(aside)")
             } catch {
-                _ = Durable.rename(aside, to: old)
+                _ = DurableFileOperations.rename(aside, to: old)
                 noteFailure(state.workload, "can't be imported: \(error)")
             }
         }

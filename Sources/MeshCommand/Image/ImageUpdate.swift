@@ -90,9 +90,9 @@ private struct UpdateRound {
             do throws(CommandError) {
                 try fetch(for: name)
                 fetched.append(name)
-                unlink(paths.updateFailureFile(name))
+                unlink(paths.imageUpdateFailureFile(name))
             } catch {
-                try? KeyFiles.replace(paths.updateFailureFile(name), Array(error.what.utf8))
+                try? KeyFiles.replace(paths.imageUpdateFailureFile(name), Array(error.what.utf8))
                 outcomes.addFailure(name, "was not updated: \(error.what)", fix: error.fix)
             }
         }

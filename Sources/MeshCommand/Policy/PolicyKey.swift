@@ -78,7 +78,7 @@ struct PolicyKey {
         if certificate.trustDomain != bundle.trustDomain {
             return "it is for the trust domain \(certificate.trustDomain), not \(bundle.trustDomain)"
         }
-        guard bundle.root(of: certificate) != nil else {
+        guard bundle.signingRoot(of: certificate) != nil else {
             return "no root of the trust bundle signed it"
         }
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {

@@ -68,7 +68,7 @@ struct PolicyRuleReader {
         if let value = values["protocol"] {
             let text = try ConfigurationCompiler.text(value, "protocol")
             rule.protocol = try value.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.flowProtocol(text)
+                try ConfigurationGrammar.parseFlowProtocol(text)
             }
         }
         if let value = values["topics"] { rule.topics = try PolicyRuleReader.texts(value, "topics") }
@@ -76,7 +76,7 @@ struct PolicyRuleReader {
         if let value = values["requests"] {
             let texts: [String] = try PolicyRuleReader.texts(value, "requests")
             rule.requests = try value.withErrorLine { () throws(ConfigurationError) in
-                try RequestRule.list(texts)
+                try RequestRule.parseList(texts)
             }
         }
         if let value = values["window"] { rule.window = try PolicyRuleReader.window(value) }

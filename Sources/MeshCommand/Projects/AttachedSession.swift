@@ -61,7 +61,7 @@ struct AttachedSession {
         var polled: [Poll.Source] = [signals, (waiter ?? logs).map(mesh_pidfd_open) ?? -1].map(
             Poll.Source.input)
         Poll.wait(for: &polled)
-        guard Poll.events(of: .input(signals)) != 0 else {
+        guard Poll.pendingEvents(of: .input(signals)) != 0 else {
             let status: Int32 = (waiter ?? logs).map { ChildProcess.wait(for: $0) } ?? 0
             if waiter != nil, let logs {
                 _ = Poll.wait(

@@ -97,7 +97,7 @@ struct WrittenLineCounts {
     private var running: Set<String> = []
 
     init(in paths: MeshPaths) {
-        let directories = FileBytes.names(in: paths.instancesDirectory)
+        let directories = FileBytes.entryNames(inDirectory: paths.instancesDirectory)
         let answers = AdminClient.send(
             directories.map {
                 ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics"))

@@ -43,7 +43,7 @@ struct LegacyRemoteHost {
     /// Runs a command, and returns its first output line that starts with `{` as JSON, together with the following lines. Returns
     /// nil if there is no such line, or if it isn't valid JSON.
     private func json(of words: [String]) -> (value: JSON, rest: [Substring])? {
-        let bytes: [UInt8] = ChildProcess(words).output(upTo: 64 << 20)?.bytes ?? []
+        let bytes: [UInt8] = ChildProcess(words).runCapturingOutput(upTo: 64 << 20)?.bytes ?? []
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n").drop { !$0.hasPrefix("{") }
         return lines.first.flatMap { JSON(parsing: Array($0.utf8)) }.map { ($0, Array(lines.dropFirst())) }
     }
@@ -69,7 +69,7 @@ struct LegacyRemoteHost {
             let names: [String] = level.map(\.description).filter(running.contains)
             let words: [String] = host.commandLine(
                 ofMesh: ["stop"] + request.directories.arguments + names, options: ["-T", "-n"])
-            if !names.isEmpty, ChildProcess(words).output(upTo: 1 << 20)?.status != 0 {
+            if !names.isEmpty, ChildProcess(words).runCapturingOutput(upTo: 1 << 20)?.status != 0 {
                 throw CommandError(
                     "cannot stop \(names.joined(separator: ", "))", fix: "see the error above")
             }
@@ -82,7 +82,7 @@ struct LegacyRemoteHost {
         let chosen: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
         let names = Set(chosen.map(\.spec.workload.description))
         let servers = Set(
-            chosen.filter { $0.configuration.isServer($0.spec.placement) && !$0.spec.schedule.isSet }
+            chosen.filter { $0.configuration.looksLikeServer($0.spec.placement) && !$0.spec.schedule.isSet }
                 .map(\.spec.workload.description))
         while true {
             var isStarting: Bool = false

@@ -234,7 +234,9 @@ struct RemoteCommand {
         // Detach the watching process, because `mesh run` replaces this process with a launcher, which waits for all its children.
         ChildProcess.forkDetached {
             var sources: [Poll.Source] = [Poll.Source(STDOUT_FILENO, events: 0), .input(end)]
-            if Poll.wait(for: &sources) == .ready, Poll.events(of: .input(end)) == 0 { kill(parent, SIGHUP) }
+            if Poll.wait(for: &sources) == .ready, Poll.pendingEvents(of: .input(end)) == 0 {
+                kill(parent, SIGHUP)
+            }
             return 0
         }
     }

@@ -60,7 +60,7 @@ struct PreparedRun {
 
     /// Saves the run to a file, and returns the path to pass to `init(savedAt:)`.
     func save() throws -> String {
-        for name in FileBytes.names(in: directory)
+        for name in FileBytes.entryNames(inDirectory: directory)
         where name.hasSuffix(".sent")
             && FileStatus("\(directory)/\(name)")?.modified ?? 0 < WallTime.currentSeconds()
                 - PreparedRun.savedSeconds
@@ -156,7 +156,7 @@ struct PreparedRun {
         }
         // Clear a hostname that is also a name of the service, because that name would otherwise resolve to this one-off program.
         let hostName: String = given.image.hostName.lowercased()
-        if MeshNames.replacingUnderscores(hostName) == given.workload.name
+        if MeshDNSNames.replacingUnderscores(hostName) == given.workload.name
             || given.names.contains(where: { $0.name == hostName })
         {
             configuration.image.hostName = ""
@@ -165,7 +165,7 @@ struct PreparedRun {
     }
 
     private func receiveFiles(of spec: WorkloadSpec) throws {
-        if let path = spec.paths.first(where: { spec.requiresExisting(path: $0) && FileStatus($0) == nil }) {
+        if let path = spec.paths.first(where: { spec.requiresHostPath($0) && FileStatus($0) == nil }) {
             throw CommandError(
                 "\(path) is missing on \(ImageHost.ownName(paths) ?? "this host")", fix: "create it there")
         }
@@ -184,7 +184,7 @@ struct PreparedRun {
         guard FileStatus(volume.directory) != nil else { return false }
         guard !isSent, let former = volume.linkTarget else { return true }
         return FilePath.resolved(former + mount.subpath) == FilePath.resolved(path)
-            || FileBytes.names(in: path).isEmpty
+            || FileBytes.entryNames(inDirectory: path).isEmpty
     }
 
     /// Returns the service's bind mounts whose data or files are stored on this host, possibly somewhere other than their source paths.

@@ -32,7 +32,8 @@ struct SingleLaunch {
                 fix: "install all mesh executables together")
         }
         // Delete the files of exited processes. Each process has its own config file, because options can make concurrent runs differ.
-        for name in FileBytes.names(in: directory) where name.hasSuffix(".yaml") || name.hasSuffix(".json") {
+        for name in FileBytes.entryNames(inDirectory: directory)
+        where name.hasSuffix(".yaml") || name.hasSuffix(".json") {
             guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
                 kill(process, 0) < 0, errno == ESRCH
             else { continue }

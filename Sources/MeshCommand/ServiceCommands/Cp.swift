@@ -44,7 +44,7 @@ struct Cp: ParsableCommand {
             argument: ProjectNames(directories.paths)?.workload(called: name) ?? name)
         let selection = ServiceRequest(
             ProjectRequest(verb: .ps, directories: directories.value),
-            ProjectOutline(ProjectIdentity(writtenName: workload.namespace)))
+            ProjectOutline(ComposeProjectIdentity(writtenName: workload.namespace)))
         try copy.run(at: try selection.instances(of: selection.outline.selectedServices([workload.name])[0]))
     }
 }

@@ -68,8 +68,8 @@ extension StateGroup {
         guard let bundle = try? TrustBundle(canonical: bytes),
             let group = StateGroup(
                 kind == .strong
-                    ? ReplicaGroup.strong(of: workload, in: bundle.id)
-                    : ReplicaGroup.eventual(of: workload, in: bundle.id))
+                    ? ReplicaGroupID.strong(of: workload, in: bundle.id)
+                    : ReplicaGroupID.eventual(of: workload, in: bundle.id))
         else {
             throw CommandError("\(paths.trustBundleFile) isn't a trust bundle", fix: "see `mesh trust show`")
         }

@@ -61,7 +61,7 @@ struct StateImportCommand: Command {
                 fix: "specify that workload, or add --adopt")
         }
         let directory = paths.stateDataDirectory(workload)
-        guard FileBytes.names(in: directory).isEmpty else {
+        guard FileBytes.entryNames(inDirectory: directory).isEmpty else {
             throw CommandError(
                 "\(directory) already contains a state, or files from a failed import",
                 fix: "move the directory away, or start the workload to use that state", exitCode: 2)

@@ -86,7 +86,7 @@ struct StateRecover: Command {
         for number in 1... {
             let target = directory.replacing("/slot-", with: "/before-recovery-\(number)-slot-")
             guard FileStatus(target) == nil else { continue }
-            guard Durable.rename(directory, to: target) else {
+            guard DurableFileOperations.rename(directory, to: target) else {
                 throw CommandError(
                     "cannot move \(directory): \(errorText(errno))", fix: "check its directory's owner")
             }

@@ -23,7 +23,7 @@ struct StateSubject {
                 exitCode: 2)
         }
         let directory = paths.stateDataDirectory(try workload())
-        let slots = FileBytes.names(in: directory).filter { $0.hasPrefix("slot-") }.sorted()
+        let slots = FileBytes.entryNames(inDirectory: directory).filter { $0.hasPrefix("slot-") }.sorted()
         guard !slots.isEmpty else {
             throw CommandError(
                 "\"\(text)\" has no state in \(directory)",
@@ -38,7 +38,7 @@ struct StateSubject {
     func singleReplicaDirectory() throws(CommandError) -> String {
         var slots = try replicaDirectories()
         let written = slots.filter { slot in
-            FileBytes.names(in: slot).contains { $0 != "lock" && $0 != "replica" }
+            FileBytes.entryNames(inDirectory: slot).contains { $0 != "lock" && $0 != "replica" }
         }
         if !written.isEmpty { slots = written }
         guard slots.count == 1 else {

@@ -12,7 +12,7 @@ import Workloads
 enum DomainChange {
     /// Throws if any workload is running, because its identity belongs to the old domain.
     static func requireNoRunningWorkloads(_ paths: MeshPaths) throws(CommandError) {
-        guard !FileBytes.names(in: paths.instancesDirectory).isEmpty else { return }
+        guard !FileBytes.entryNames(inDirectory: paths.instancesDirectory).isEmpty else { return }
         throw CommandError(
             "workloads of another domain are running here", fix: "stop them first (see mesh status)")
     }
@@ -40,7 +40,8 @@ enum DomainChange {
             (paths.policyDirectory, "policy"),
         ]
         for (directory, name) in directories where FileStatus(directory) != nil {
-            guard Durable.rename(directory, to: "\(aside)/\(name)"), Durable.syncDirectoryEntry(directory)
+            guard DurableFileOperations.rename(directory, to: "\(aside)/\(name)"),
+                DurableFileOperations.syncDirectoryEntry(directory)
             else {
                 throw CommandError(
                     "cannot move \(directory) to \(aside): \(errorText(errno))", fix: "move it manually")
@@ -66,7 +67,7 @@ enum DomainChange {
             try KeyFiles.makeDirectory(fresh)
             try KeyFiles.replace(fresh + "/bundle", given.bundle.encoded)
             try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
-            guard Durable.rename(fresh, to: paths.trustDirectory) else {
+            guard DurableFileOperations.rename(fresh, to: paths.trustDirectory) else {
                 throw CommandError(
                     "cannot install \(paths.trustDirectory): \(errorText(errno))",
                     fix: "check the directory"

@@ -22,7 +22,7 @@ enum SignatureRenewal {
     static func signAgain(
         _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
     ) throws -> [String] {
-        guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
+        guard FileStatus(paths.managedWorkloadDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths),
             let bundle = try TrustFiles(paths)?.bundle
         else { return [] }
@@ -57,7 +57,7 @@ enum SignatureRenewal {
     /// Starts participating in the domain, so that a host that has applied nothing yet receives the deployment orders. A host
     /// that can't participate continues without them.
     static func fetchDomainOrders(_ directories: DirectoryOptions) {
-        guard FileStatus(directories.paths.managedDirectory(SignatureRenewal.state)) == nil,
+        guard FileStatus(directories.paths.managedWorkloadDirectory(SignatureRenewal.state)) == nil,
             DomainHosts.canJoinDeployments(directories.paths),
             let runner = try? RunnerClient.connectOrStart(directories.value),
             let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilSynced()) != nil
@@ -69,7 +69,7 @@ enum SignatureRenewal {
     /// Returns the ids of the operator keys that have signed deployment orders, but whose host is unknown. Such a key's
     /// certificate names no host, and none of `hosts` claims the key.
     static func unattributedKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
-        guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
+        guard FileStatus(paths.managedWorkloadDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths)
         else { return [] }
         var known = Set(hosts.flatMap(\.keyIDs))

@@ -36,7 +36,7 @@ struct TrustInstall: Command {
         }
         let secret = try requestedKey(paths)
         let key = SigningKeyPair(seed: secret)
-        if let objection = given.validationError(to: key.publicKey, at: KeyFiles.now()) {
+        if let objection = given.validationError(forIssuerKey: key.publicKey, at: KeyFiles.now()) {
             throw CommandError("cannot install \(grant): \(objection)", fix: "create and sign a new request")
         }
         let current = try TrustFiles(paths)
@@ -66,7 +66,7 @@ struct TrustInstall: Command {
     ) throws(CommandError) -> CommandOutput {
         let current = try TrustFiles(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
-        guard bundle.root(of: given.issuer) != nil else {
+        guard bundle.signingRoot(of: given.issuer) != nil else {
             throw CommandError(
                 "cannot install \(grant): it is signed by a root certificate that this host no longer trusts",
                 fix: "create and sign a new request")
@@ -105,7 +105,7 @@ struct TrustInstall: Command {
                 fix: "install the latest bundle")
         }
         guard let issuer = current.issuer,
-            bundle.root(of: issuer) != nil
+            bundle.signingRoot(of: issuer) != nil
         else {
             throw CommandError(
                 "the new trust bundle would invalidate this host's certificates: "
@@ -130,7 +130,7 @@ struct TrustInstall: Command {
     /// - Returns: a note about the workloads that couldn't be signed again here.
     private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {
         func isEnding(_ certificate: Certificate) -> Bool {
-            bundle.root(of: certificate) == nil
+            bundle.signingRoot(of: certificate) == nil
         }
         do {
             if let key = try? PolicyKey.installed(paths), !isEnding(key.certificate) {

@@ -70,7 +70,7 @@ struct TrustPolicyKey: Command {
             return nil
         }
         let key = SigningKeyPair(seed: try KeyFiles.readKey(path))
-        guard files.bundle.roster.isActive(key.publicKey.keyID) else {
+        guard files.bundle.roster.isRootActive(key.publicKey.keyID) else {
             throw CommandError(
                 "\(path) isn't a root of \(files.bundle.trustDomain)",
                 fix: "specify that domain's root directory")

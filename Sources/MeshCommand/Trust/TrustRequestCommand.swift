@@ -34,7 +34,7 @@ struct TrustRequestCommand: Command {
             try KeyFiles.create(paths.requestedKeyFile, key.withUnsafeBytes { Array($0) })
         }
         let key = SigningKeyPair(seed: try KeyFiles.readKey(paths.requestedKeyFile))
-        let request = TrustRequest(host: name, issuerKey: key.publicKey)
+        let request = IssuerCertificateRequest(host: name, issuerKey: key.publicKey)
         try KeyFiles.create(out, request.signed(by: key))
         let keyID = key.publicKey.keyID.hex
         if options.json {

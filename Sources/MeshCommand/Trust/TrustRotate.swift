@@ -161,7 +161,7 @@ struct DryRunOptions: ParsableArguments {
 
 extension KeyFiles {
     static func move(_ from: String, _ to: String) throws(CommandError) {
-        guard Durable.rename(from, to: to) else {
+        guard DurableFileOperations.rename(from, to: to) else {
             throw CommandError(
                 "cannot move \(from) to \(to): \(errorText(errno))", fix: "check the directory")
         }

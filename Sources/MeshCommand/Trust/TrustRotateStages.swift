@@ -40,7 +40,8 @@ struct TrustRotateAdd: Command {
                 kind: .root, trustDomain: bundle.trustDomain, subject: nil, signingKey: key.publicKey,
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.randomSerial())
-            following = try bundle.successor(roots: bundle.roster.founding + [try contents.signed(by: key)])
+            following = try bundle.nextBundle(
+                foundingRoots: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
@@ -151,7 +152,7 @@ struct TrustRotateRemove: Command {
         // Sign again, because other operators may have signed under the old root since the previous stage.
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
-        do { following = try bundle.successor(roots: [newest]) } catch {
+        do { following = try bundle.nextBundle(foundingRoots: [newest]) } catch {
             throw CommandError(
                 "cannot create the new trust bundle: \(error)", fix: "restore the directory from a backup")
         }

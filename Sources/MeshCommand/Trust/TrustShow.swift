@@ -47,7 +47,7 @@ struct TrustShow: Command {
             facts.add([
                 "root",
                 "\(id.hex) until \(WallTime.rfc3339(seconds: Int(root.notAfter.seconds)))\(host)"
-                    + (files.bundle.roster.isRemoved(id) ? ", removed" : ""),
+                    + (files.bundle.roster.isRootRemoved(id) ? ", removed" : ""),
             ])
         }
         if let issuer = files.issuer {

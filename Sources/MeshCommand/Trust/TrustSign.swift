@@ -37,15 +37,15 @@ struct TrustSign: Command {
         let root = RootDirectory(path: directory)
         let bundle = try root.bundle()
         let key = SigningKeyPair(seed: try KeyFiles.readKey(root.signingKeyFile))
-        guard bundle.roster.isActive(key.publicKey.keyID) else {
+        guard bundle.roster.isRootActive(key.publicKey.keyID) else {
             throw CommandError(
                 "\(root.signingKeyFile) isn't a root key in use by the trust bundle \(root.bundleFile)",
                 fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
-        if let spec = try? PolicyKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }
-        let spec: TrustRequest
-        do { spec = try TrustRequest(canonical: bytes) } catch {
+        if let spec = try? OperatingKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }
+        let spec: IssuerCertificateRequest
+        do { spec = try IssuerCertificateRequest(canonical: bytes) } catch {
             throw CommandError(
                 "\(request) isn't a trust request: \(error)", fix: "create it with mesh trust request")
         }
@@ -83,7 +83,7 @@ struct TrustSign: Command {
     }
 
     private func sign(
-        _ spec: PolicyKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
+        _ spec: OperatingKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
     ) throws -> CommandOutput {
         guard spec.domain == bundle.id else {
             throw CommandError(

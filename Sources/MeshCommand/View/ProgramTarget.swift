@@ -76,7 +76,7 @@ extension ProgramTarget {
     private static func isReplaced(_ local: [Instance], calledBy name: String, _ paths: MeshPaths) -> Bool {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
             [workload.name, workload.description].contains(
-                MeshNames.replacingUnderscores(InstanceName(name).workload)),
+                MeshDNSNames.replacingUnderscores(InstanceName(name).workload)),
             let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
             let domain = DomainHosts.connectIfRunning(paths), domain.mayOperate(workload),

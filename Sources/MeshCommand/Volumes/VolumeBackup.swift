@@ -118,7 +118,7 @@ struct VolumeBackup: Command {
                 "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check the free disk space at the destination")
         }
-        guard Durable.sync(draft), Durable.rename(draft, to: file) else {
+        guard DurableFileOperations.sync(draft), DurableFileOperations.rename(draft, to: file) else {
             defer { unlink(draft) }
             throw DiskSpace.writeError(file)
         }

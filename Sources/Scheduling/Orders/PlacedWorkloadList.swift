@@ -60,7 +60,7 @@ extension PlacedWorkloadList.PlacedWorkload {
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "placed workload")
-        workload = try fields.workload(0)
+        workload = try fields.workloadName(0)
         source = try fields.text(2)
         version = try fields.unsigned(3)
         volumes = try fields.texts(4)

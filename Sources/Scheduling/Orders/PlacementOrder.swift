@@ -90,7 +90,7 @@ package struct PlacementOrder: Hashable, Sendable {
 
     package var version: UInt64 {
         guard case .run(let spec, _, let turn) = subject else { return 0 }
-        return spec.version(turn: turn)
+        return spec.versionHash(restartCount: turn)
     }
 
     /// The workload's spec, or nil if the order removes a workload or concerns a host.
@@ -130,7 +130,8 @@ package struct PlacementOrder: Hashable, Sendable {
         placement.data.leaseOrigin = old.placement.data.leaseOrigin
         placement.data.homeMachine = old.placement.data.homeMachine
         placement.data.group = old.placement.data.group
-        return new.version(turn: 0) != old.version(turn: 0) || placement != old.placement
+        return new.versionHash(restartCount: 0) != old.versionHash(restartCount: 0)
+            || placement != old.placement
             || new.needs != old.needs
             || new.published != old.published
     }
@@ -166,7 +167,7 @@ extension PlacementOrder {
         fields.known[Key.issuedAt] = issuedAt.item
         fields.known[Key.subject] = subject.item
         fields.known[Key.origin] = origin.map {
-            .array([.text($0.host), .members($0.predecessors, as: \.item)])
+            .array([.text($0.host), .textKeyedMap($0.predecessors, as: \.item)])
         }
         fields.known[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
         fields.known[Key.hostRun] = hostRun.map { .unsigned($0) }
@@ -184,7 +185,7 @@ extension PlacementOrder {
         -> [UInt8]
     {
         var order = self
-        let root = bundle.root(of: certificate) ?? certificate
+        let root = bundle.signingRoot(of: certificate) ?? certificate
         order.domain = bundle.id
         order.issuedAt = max(issuedAt + .milliseconds(1), certificate.notBefore, root.notBefore)
         return order.signed(by: key, certificate: certificate)
@@ -244,7 +245,7 @@ extension PlacementOrder {
         guard let certificate = try? Certificate(canonical: certificateBytes) else { throw .malformed }
         guard domain == bundle.id, certificate.trustDomain == bundle.trustDomain else { throw .otherDomain }
         guard certificate.kind == .placement,
-            let root = bundle.root(of: certificate),
+            let root = bundle.signingRoot(of: certificate),
             signed.isValid(context: .placementOrder, signedBy: certificate.signingKey)
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
@@ -290,7 +291,7 @@ extension PlacementOrder {
             parts[1]?.asMembers != nil
         else { return }
         origin = Origin(host: host, after: nil)
-        origin?.predecessors = try parts.members(1, "predecessors", as: \.asWallTime)
+        origin?.predecessors = try parts.textKeyedMap(1, "predecessors", as: \.asWallTime)
     }
 }
 
@@ -314,20 +315,20 @@ extension PlacementOrder.Subject {
         case .host(let name, let duty, let labels):
             .array([
                 .unsigned(3), .text(name), .text(duty),
-                .members(labels, as: CBOR.text),
+                .textKeyedMap(labels, as: CBOR.text),
             ])
         }
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(item, of: "subject")
+        let (kind, fields) = try CBORFields.decodeMessage(item, of: "subject")
         switch (kind, fields.count) {
         case (1, 3), (4, 3):
             let spec = try fields.bytes(0, "wish", as: WorkloadSpec.init(canonical:))
             self = try .run(spec, isStopped: fields.bool(1), turn: fields.unsigned(2))
-        case (2, 2): self = .remove(try fields.workload(0, "name"))
+        case (2, 2): self = .remove(try fields.workloadName(0, "name"))
         case (3, 3):
-            let labels = try fields.members(2, "labels", as: \.asText)
+            let labels = try fields.textKeyedMap(2, "labels", as: \.asText)
             self = try .host(fields.text(0, "host"), duty: fields.text(1, "host"), labels: labels)
         default: throw fields.invalidFieldError()
         }

@@ -190,18 +190,18 @@ extension RunnerRequest {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "request")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "request")
         switch (kind, fields.count) {
         case (1, 0): self = .list
         case (2, 2): self = try .keep(fields.bytes(0, "wish"), restarts: fields.bool(1, "wish"))
-        case (5, 2): self = try .forget(fields.workload(0, "name"))
+        case (5, 2): self = try .forget(fields.workloadName(0, "name"))
         case (6, 0): self = .takePart
         case (7, 1): self = try .place(fields.bytes(0, "order"))
-        case (8, 2): self = try .order(fields.workload(0, "name"))
+        case (8, 2): self = try .order(fields.workloadName(0, "name"))
         case (9, 0): self = .hosts
         case (11, 0): self = .relay
         case (12, 2): self = try .told(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
-        case (13, 2): self = try .formerOrder(fields.workload(0, "name"))
+        case (13, 2): self = try .formerOrder(fields.workloadName(0, "name"))
         case (14, 0): self = .placed
         case (15, 1):
             // Reject a nested `own` request, in order to bound the recursion.
@@ -238,7 +238,7 @@ extension RunnerAnswer {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "answer")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "answer")
         switch (kind, fields.count) {
         case (1, 1): self = try .list(fields.array(0, "list").map(ManagedWorkload.init))
         case (2, 0): self = .done
@@ -289,8 +289,8 @@ extension ManagedWorkload {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(item, of: "workload")
         try self.init(
-            workload: fields.workload(0), source: fields.text(2, "source"), state: fields.enumCase(3),
-            process: fields.bitPattern(4, "process"),
+            workload: fields.workloadName(0), source: fields.text(2, "source"), state: fields.enumCase(3),
+            process: fields.int32FromBitPattern(4, "process"),
             duration: MonotonicTime.Duration(nanoseconds: fields.unsigned(5, "span")),
             restarts: fields.unsigned(6, "restarts"), lastEnd: fields.text(7, "last end"))
         if let parts = try? CBORFields(array: fields[8], count: 2) {

@@ -29,7 +29,7 @@ package struct VolumeExamination: Hashable, Sendable {
     package var mounts: [Mount]
     package var epoch: UInt64
     /// `homeMachine` identifies the machine that had the home host's name. `isCopied` and `isProtected` are the volumes' copy and
-    /// protection settings; see `DataSettings`.
+    /// protection settings; see `VolumeDataSettings`.
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool
@@ -37,7 +37,7 @@ package struct VolumeExamination: Hashable, Sendable {
     package var home: String
 
     package init(_ spec: WorkloadSpec) {
-        let data: DataSettings = spec.placement.data
+        let data: VolumeDataSettings = spec.placement.data
         volumes = spec.dataVolumes
         workload = spec.workload
         mounts = spec.mounts.filter(\.isBackedByImplicitVolume)
@@ -57,7 +57,7 @@ package struct VolumeExamination: Hashable, Sendable {
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: try CBOR(canonical: bytes), of: "examination", atLeast: 9)
-        workload = try fields.workload(0)
+        workload = try fields.workloadName(0)
         volumes = try fields.texts(2)
         mounts = try fields.array(3).map(Mount.init)
         epoch = try fields.unsigned(4)

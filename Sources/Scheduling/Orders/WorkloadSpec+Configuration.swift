@@ -15,9 +15,9 @@ extension WorkloadSpec {
         needs = configuration.needs
         placement = configuration.placement
         schedule = configuration.schedule
-        checks = configuration.programs.compactMap { ProgramChecks($0) }
+        checks = configuration.programs.compactMap { ProgramHealthChecks($0) }
         job.isDeclared =
-            configuration.restart == .never && !configuration.isServer(configuration.placement)
+            configuration.restart == .never && !configuration.looksLikeServer(configuration.placement)
         keepsLog = configuration.log == nil
     }
 
@@ -57,6 +57,6 @@ extension WorkloadSpec {
         if let first = addressInfo(ofInstance: 0, on: "host") {
             launch.environment.append(first.encoded.hex)
         }
-        return launch.version(turn: schedule.isSet ? 1 : 0)
+        return launch.versionHash(restartCount: schedule.isSet ? 1 : 0)
     }
 }

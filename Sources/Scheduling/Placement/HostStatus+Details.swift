@@ -37,7 +37,7 @@ extension HostStatus {
         package var pressure: HostPressure?
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
-        package var ports: [GatewayPort]?
+        package var ports: [GatewayPortStatus]?
         /// The workloads that this host reserves across a reboot, because their own files appear to hold data. The list is set
         /// while the host shuts down and just after it boots. Other hosts don't take these workloads over for
         /// `Limits.rebootDuration`.
@@ -111,7 +111,7 @@ extension HostStatus {
             }
             fields[Key.instances] = instances.map { .array($0.map(\.item)) }
             if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
-            fields[Key.lineages] = lineages.map { .members($0) { $0.item } }
+            fields[Key.lineages] = lineages.map { .textKeyedMap($0) { $0.item } }
             if machine != 0 { fields[Key.machine] = .unsigned(machine) }
             if generation != 0 { fields[Key.generation] = .unsigned(generation) }
             if !leases.isEmpty {
@@ -138,11 +138,11 @@ extension HostStatus {
                 volumeTimes[try row.text(0)] = try row.unsigned(1)
             }
             pressure = fields[Key.pressure].flatMap(HostPressure.init)
-            ports = fields[Key.ports].map(GatewayPort.list)
+            ports = fields[Key.ports].map(GatewayPortStatus.decodeList)
             instances = fields[Key.instances]?.asArray?.compactMap(InstanceStatus.init)
             copiesVolumes = fields.has(Key.volumeRecords)
             if fields.has(Key.lineages) {
-                lineages = try fields.members(Key.lineages, name) { try? LineageRecord($0) }
+                lineages = try fields.textKeyedMap(Key.lineages, name) { try? LineageRecord($0) }
             }
             machine = fields[Key.machine]?.asUnsigned ?? 0
             generation = fields[Key.generation]?.asUnsigned ?? 0
@@ -155,7 +155,7 @@ extension HostStatus {
             func workloads(_ key: UInt64) throws(CBORError) -> Set<WorkloadName> {
                 Set(
                     try fields.optionalArray(key, name).map { (item) throws(CBORError) in
-                        try CBORFields(array: item, of: "workloads").workload(0)
+                        try CBORFields(array: item, of: "workloads").workloadName(0)
                     })
             }
             own = try workloads(Key.own)

@@ -133,7 +133,7 @@ package struct HostStatus: Hashable, Sendable {
         if value == nil, Zone.labels.contains(condition.label) {
             value = Zone.labels.lazy.compactMap { labels[$0] }.first
         }
-        return condition.isMet(by: value)
+        return condition.isMet(byLabelValue: value)
     }
 }
 
@@ -163,7 +163,7 @@ extension HostStatus {
         fields.known[Key.number] = .unsigned(number)
         fields.known[Key.duty] = .text(duty.rawValue)
         fields.known[Key.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
-        fields.known[Key.labels] = .members(labels, as: CBOR.text)
+        fields.known[Key.labels] = .textKeyedMap(labels, as: CBOR.text)
         fields.known[Key.volumes] = .texts(volumes.sorted())
         fields.known[Key.assignments] = .array(
             assignments.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
@@ -212,7 +212,7 @@ extension HostStatus {
         let amounts = try CBORFields(array: fields[Key.capacity], of: "capacity")
         capacity.memory = try amounts.unsigned(0)
         capacity.processors = try amounts.unsigned(1)
-        labels = try fields.members(Key.labels, "labels", as: \.asText)
+        labels = try fields.textKeyedMap(Key.labels, "labels", as: \.asText)
         volumes = Set(try fields.texts(Key.volumes, "volumes"))
         for item in try fields.array(Key.assignments, "claims") {
             let row = try CBORFields(array: item, of: "claims")
@@ -230,12 +230,12 @@ extension HostStatus {
             let row = try CBORFields(array: item, of: "refusals")
             let reason = try row.text(3)
             let kind = row[4]?.asUnsigned.map { Refusal.Kind(rawValue: $0) ?? .obstacle }
-            refusals[try row.workload(0)] = Refusal(
+            refusals[try row.workloadName(0)] = Refusal(
                 version: try row.unsigned(2), reason: reason, kind: kind ?? Refusal.Kind(earlier: reason))
         }
         for item in try fields.optionalArray(Key.counts, "counts") {
             let row = try CBORFields(array: item, of: "counts")
-            counts[try row.workload(0)] = try DesiredInstanceCount(
+            counts[try row.workloadName(0)] = try DesiredInstanceCount(
                 number: row.unsigned(2), reason: row.text(3))
         }
         setbacks = fields.parsableElements(Key.setbacks, as: DeploymentSetback.init)

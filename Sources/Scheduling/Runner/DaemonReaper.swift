@@ -20,7 +20,7 @@ enum DaemonReaper {
             var none = sigset_t()
             sigemptyset(&none)
             mesh_reset_signals(&former, &none)
-            _ = mesh_execute(command[0], CStrings(command).pointers, mesh_environment())
+            _ = mesh_execute(command[0], CStringArray(command).pointers, mesh_environment())
             return errno == ENOENT ? 127 : 126
         }
         guard child != nil else { return 125 }

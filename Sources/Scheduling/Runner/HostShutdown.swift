@@ -15,7 +15,7 @@ enum HostShutdown {
         let child: pid_t? = ChildProcess.fork {
             dup2(ends[1], 1)
             _ = mesh_close_range(3, .max)
-            _ = mesh_execute(words[0], CStrings(words).pointers, mesh_environment())
+            _ = mesh_execute(words[0], CStringArray(words).pointers, mesh_environment())
             return 127
         }
         Glibc.close(ends[1])

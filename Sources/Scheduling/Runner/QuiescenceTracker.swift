@@ -26,7 +26,7 @@ final class QuiescenceTracker {
     private var comparesAt = MonotonicTime(nanoseconds: 0)
     /// The notifier for changes of the watched files, created when the runner first becomes idle. If the kernel can't report
     /// changes, the files are compared about once per heartbeat.
-    private var signal: ChangeSignal?
+    private var signal: FileChangeWatcher?
     /// Whether `stamps` are valid until the next change notification.
     private var areStampsCurrent = false
     private var heldHosts: [String] = []
@@ -56,7 +56,7 @@ final class QuiescenceTracker {
 
     /// Handles a change in a watched file's directory.
     func handleFileChange() {
-        signal?.clear()
+        signal?.discardPendingEvents()
         areStampsCurrent = false
     }
 
@@ -113,7 +113,7 @@ final class QuiescenceTracker {
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(ChangeStamp.init), true)
         placing.probe.forceMeasurement(at: now)
         areStampsCurrent = false
-        guard self.signal == nil, let signal = ChangeSignal() else { return }
+        guard self.signal == nil, let signal = FileChangeWatcher() else { return }
         self.signal = signal
         poller.watch(signal.descriptor, as: .files)
     }

@@ -246,7 +246,7 @@ package final class Runner {
             close(pidfd)
             launchWatcher.closeExitNotice(of: process)
             handleExit(name, process)
-            if launchWatcher.removeDraining(process) { ChildProcess.wait(for: process, unknown: -1) }
+            if launchWatcher.removeDraining(process) { ChildProcess.wait(for: process, statusIfNoChild: -1) }
             carriedVolumes.removeUnused(supervisor, own, placing)
         case .exitNotice(let process)?:
             if let slot = launchWatcher.readExitNotice(of: process, supervisor, staysUp: remainsAvailable) {
@@ -257,7 +257,7 @@ package final class Runner {
             poller.forget(token)
             close(pidfd)
             launchWatcher.removeDraining(process)
-            ChildProcess.wait(for: process, unknown: -1)
+            ChildProcess.wait(for: process, statusIfNoChild: -1)
         case .check(let name)?: handleCheckEvent(name)
         case .ending(let ending)?: programStops.handleEvent(ending, token)
         case .reload(let slot)?:

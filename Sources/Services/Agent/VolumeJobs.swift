@@ -54,7 +54,7 @@ package struct VolumeJobs {
             jobs.append(AgentJob("unfinished copies") { StoredVolumeCopy.remove(abandoned: unfinished) })
         }
         let used: [String] = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
-        let candidates: [String] = FileBytes.names(in: paths.snapshotsDirectory)
+        let candidates: [String] = FileBytes.entryNames(inDirectory: paths.snapshotsDirectory)
             .filter { $0.hasPrefix("own-") && !$0.hasSuffix(".lock") }
             .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
         let unused: [String] = unusedSnapshots.removable(among: candidates, at: .current())

@@ -72,7 +72,7 @@ package struct BackupRules {
         guard let since = last.scheduleBaseTime(at: now) else { return true }
         return settings.contains { settings in
             var schedule: Schedule = settings.schedule
-            if !schedule.isSet { try? schedule.read("@daily") }
+            if !schedule.isSet { try? schedule.parseSetting("@daily") }
             return schedule.isDue(since: since, at: now) { offset($1) }
         }
     }

@@ -61,7 +61,7 @@ package struct SiteController {
     ///   - gateway: the ports that the host's gateway publishes, except those that a site claimed earlier.
     ///   - obstacle: returns why the host refuses a port.
     package static func ports(
-        of plan: SitePlan, held: [ServicePort], gateway: [Publication],
+        of plan: SitePlan, held: [ServicePort], gateway: [PortPublication],
         obstacle: (ServicePort) -> ConfigurationError?
     ) -> (open: [ServicePort], blocked: [ServicePort: ConfigurationError]) {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
@@ -87,7 +87,7 @@ package struct SiteController {
     /// Records that the server has loaded this plan. The server finishes open requests under the previous plan.
     ///
     /// - Returns: the backend ports whose connections must be cut, because some of their clients may no longer be allowed.
-    package mutating func noteLoaded(_ plan: SitePlan) -> [WorkloadConfiguration.Call] {
+    package mutating func noteLoaded(_ plan: SitePlan) -> [WorkloadConfiguration.CallRule] {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
         let fresh: [SitePlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
@@ -95,7 +95,8 @@ package struct SiteController {
             !former.site.deniesAllClients
                 && former.site.names.contains { name in
                     let stays: Bool = plan.byName[name, default: []].contains {
-                        $0.call == former.call && $0.site.claim(as: name) == former.site.claim(as: name)
+                        $0.call == former.call
+                            && $0.site.addressClaim(forName: name) == former.site.addressClaim(forName: name)
                             && $0.site.admitsAll(of: former.site)
                     }
                     // Consider only new routes of the same project, because another project's access restriction is no reason to
@@ -114,7 +115,8 @@ package struct SiteController {
     /// Returns whether the previous plan already had a route for exactly this name and path, as opposed to only a wider one.
     private func isGuardedAlready(_ route: SitePlan.Route, as name: String) -> Bool {
         loaded.contains {
-            $0.site.names.contains(name) && $0.site.claim(as: name) == route.site.claim(as: name)
+            $0.site.names.contains(name)
+                && $0.site.addressClaim(forName: name) == route.site.addressClaim(forName: name)
         }
     }
 }

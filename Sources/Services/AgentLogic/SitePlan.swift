@@ -35,22 +35,25 @@ package struct SitePlan {
             String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
         }
 
-        func time(of claim: Claim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
+        func time(of claim: IngressClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
         /// The route split by the claim time of its names. A name's time is that of its newest claim, because a change of ports
         /// is a new claim.
         fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { time(of: .sitePort($0)) }.max() ?? 0
-            return Dictionary(grouping: site.names) { max(ports, time(of: site.claim(as: $0))) }.map {
-                time, names in
-                var part: Route = self
-                part.site.names = names
-                return (time, part)
-            }
+            return Dictionary(grouping: site.names) { max(ports, time(of: site.addressClaim(forName: $0))) }
+                .map {
+                    time, names in
+                    var part: Route = self
+                    part.site.names = names
+                    return (time, part)
+                }
         }
 
-        package var call: WorkloadConfiguration.Call { .init(target: workload, port: site.port ?? 80) }
-        package var login: WorkloadConfiguration.Call? { site.loginCall(in: workload.namespace) }
+        package var call: WorkloadConfiguration.CallRule { .init(target: workload, port: site.port ?? 80) }
+        package var login: WorkloadConfiguration.CallRule? {
+            site.loginProxyCall(inNamespace: workload.namespace)
+        }
         package var isPlainHTTP: Bool { site.authority == "none" }
 
         /// The host ports at which the route is served.
@@ -90,7 +93,7 @@ package struct SitePlan {
                 CBOR.array(routes.flatMap { [.text($0.workload.description), $0.site.item] }).shortHash
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
-        var calls: Set<WorkloadConfiguration.Call> = []
+        var calls: Set<WorkloadConfiguration.CallRule> = []
         // The older claim wins. Claims of equal age stay in their original order.
         let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(
             \.splitByClaimTime)
@@ -144,7 +147,7 @@ package struct SitePlan {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
-                other.site.claim(as: name) == route.site.claim(as: name)
+                other.site.addressClaim(forName: name) == route.site.addressClaim(forName: name)
                     && (other.workload != route.workload
                         || other.site.hasAccessControl && !route.site.deniesAllClients)
             }
@@ -154,13 +157,15 @@ package struct SitePlan {
 
     private mutating func admits(_ route: Route, as name: String) -> Bool {
         for other in byName[name] ?? [] {
-            if other.site.claim(as: name) == route.site.claim(as: name) {
+            if other.site.addressClaim(forName: name) == route.site.addressClaim(forName: name) {
                 recordConflict(
                     route, other.workload, "\(name)\(route.site.path) is already a site of \(other.workload)",
                     fix: "choose another name or path, or remove the site from that workload")
                 return false
             }
-            if other.ports != route.ports || other.site.issuer(of: name) != route.site.issuer(of: name) {
+            if other.ports != route.ports
+                || other.site.certificateSource(forName: name) != route.site.certificateSource(forName: name)
+            {
                 recordConflict(
                     route, other.workload,
                     "\(other.workload) serves \(name) with different ports or a different authority",
@@ -180,7 +185,7 @@ package struct SitePlan {
     }
 
     package func issuer(of name: String) -> Site.CertificateSource {
-        byName[name]?.first?.site.issuer(of: name) ?? .none
+        byName[name]?.first?.site.certificateSource(forName: name) ?? .none
     }
 
     /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.

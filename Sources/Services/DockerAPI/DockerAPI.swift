@@ -27,7 +27,7 @@ package struct DockerAPI {
     static let connectionsMaximum = 128
 
     package static func runIfNamed(_ words: [String]) {
-        guard words.count == 3, words[0] == DockerName.serverSubcommand else { return }
+        guard words.count == 3, words[0] == DockerAPINames.serverSubcommand else { return }
         _ = mesh_close_range(3, .max)
         // On SIGTERM, signal the whole process group if this process leads its session, so that its children exit too.
         signal(SIGTERM) { _ in
@@ -150,9 +150,9 @@ package struct DockerAPI {
             "Arch": .text(ImageArchitecture.own),
         ])
         return facts.adding([
-            "Version": .text(Release.version), "Platform": .object(["Name": .text("mesh")]),
+            "Version": .text(MeshRelease.version), "Platform": .object(["Name": .text("mesh")]),
             "Components": .list([
-                .object(["Name": .text("Engine"), "Version": .text(Release.version), "Details": facts])
+                .object(["Name": .text("Engine"), "Version": .text(MeshRelease.version), "Details": facts])
             ]),
         ])
     }
@@ -161,7 +161,7 @@ package struct DockerAPI {
         let running = all.count { $0.state == .running }
         return .object([
             "ID": .text("mesh-" + project.namespace), "Name": .text(ownHostName()),
-            "ServerVersion": .text(Release.version), "OSType": .text("linux"),
+            "ServerVersion": .text(MeshRelease.version), "OSType": .text("linux"),
             "OperatingSystem": .text("mesh"),
             "Containers": .number(all.count), "ContainersRunning": .number(running),
             "ContainersPaused": .number(0), "ContainersStopped": .number(all.count - running),

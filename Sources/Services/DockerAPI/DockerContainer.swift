@@ -33,7 +33,7 @@ struct DockerContainer: Equatable {
     var imageLabels: [String] = []
     /// The ports that the image exposes, such as `80/tcp`.
     var exposed: [String] = []
-    var published: [Publication] = []
+    var published: [PortPublication] = []
     var limits = ResourceLimits()
     /// The address at which the requesting program reaches the container.
     var address = ""
@@ -47,9 +47,9 @@ struct DockerContainer: Equatable {
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
-        if slot.number == 0, let name = ownLabelValue(DockerName.nameLabel) { return name }
+        if slot.number == 0, let name = ownLabelValue(DockerAPINames.nameLabel) { return name }
         return
-            "\(project)-\(ownLabelValue(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
+            "\(project)-\(ownLabelValue(DockerAPINames.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
     }
 
     /// Returns the instances of the same service on the same host, including this one.
@@ -69,13 +69,13 @@ struct DockerContainer: Equatable {
     }
 
     var labels: [String: String] {
-        var labels = [DockerName.serviceLabel: slot.workload.name]
+        var labels = [DockerAPINames.serviceLabel: slot.workload.name]
         for label in imageLabels + ownLabels {
             let key = label.prefix { $0 != "=" }
             labels[String(key)] = String(label.dropFirst(key.count + 1))
         }
-        labels[DockerName.nameLabel] = nil
-        labels[DockerName.portsLabel] = nil
+        labels[DockerAPINames.nameLabel] = nil
+        labels[DockerAPINames.portsLabel] = nil
         labels["com.docker.compose.project"] = project
         labels["com.docker.compose.container-number"] = "\(UInt64(slot.number) + 1)"
         labels["com.docker.compose.oneoff"] = "False"
@@ -86,13 +86,13 @@ struct DockerContainer: Equatable {
 
     /// The container's distinct ports, such as `80/tcp`.
     private var ports: [String] {
-        let listed = (ownLabelValue(DockerName.portsLabel) ?? "").split(separator: " ").map(String.init)
+        let listed = (ownLabelValue(DockerAPINames.portsLabel) ?? "").split(separator: " ").map(String.init)
         let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
         return Set(spelled + published.map(DockerContainer.target))
             .filter { UInt16($0.prefix { $0 != "/" }) != nil }.sorted()
     }
 
-    private static func target(_ line: Publication) -> String { "\(line.target)/\(line.port.protocol)" }
+    private static func target(_ line: PortPublication) -> String { "\(line.target)/\(line.port.protocol)" }
 }
 
 // MARK: - JSON responses

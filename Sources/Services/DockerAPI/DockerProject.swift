@@ -58,7 +58,7 @@ struct DockerProject {
             found[absent.slot] = absent
         }
         let table = try? FileContent.read(instanceDirectory + "/" + MeshPaths.addressesName, atMost: 16 << 20)
-        let addresses = table.flatMap { try? VirtualAddresses(canonical: $0) }
+        let addresses = table.flatMap { try? VirtualAddressTable(canonical: $0) }
         return found.values.sorted { $0.slot < $1.slot }.map {
             addingDetails($0, addresses, ownHost: ownHost)
         }
@@ -68,7 +68,8 @@ struct DockerProject {
         var container = DockerProject.container(kept)
         // Take the start time from the launch record, because the duration that the runner reports is reset when the runner restarts.
         let directory =
-            paths.managedDirectory(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
+            paths.managedWorkloadDirectory(kept.workload)
+            + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
         if container.state == .running, let launch = FileStatus(directory + "/launch") {
             container.since = launch.modified
         }
@@ -140,7 +141,7 @@ struct DockerProject {
     }
 
     /// Returns the container with the details from its deployment order and its image added.
-    private func addingDetails(_ bare: DockerContainer, _ addresses: VirtualAddresses?, ownHost: String?)
+    private func addingDetails(_ bare: DockerContainer, _ addresses: VirtualAddressTable?, ownHost: String?)
         -> DockerContainer
     {
         var container = bare
@@ -160,7 +161,7 @@ struct DockerProject {
         if let addresses, !container.address.isEmpty,
             let own = spec.addressInfo(ofInstance: container.slot.number, on: container.host ?? ownHost)
         {
-            let address: UInt32 = VirtualAddresses.preferredAddress(
+            let address: UInt32 = VirtualAddressTable.preferredAddress(
                 name, instance: own.tag, domain: addresses.domain, in: addresses.range)
             container.address = "\(IPAddress(v4: address))"
         }

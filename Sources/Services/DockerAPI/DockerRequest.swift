@@ -50,7 +50,7 @@ struct DockerRequest: ParsedRequest, Equatable {
         return .array([
             .text(method), .texts(path), .texts(flags), number(limit), number(tail), number(since),
             number(until),
-            .members(filters.values, as: CBOR.texts), problem.map(CBOR.text) ?? .null,
+            .textKeyedMap(filters.values, as: CBOR.texts), problem.map(CBOR.text) ?? .null,
         ])
     }
 
@@ -66,7 +66,7 @@ struct DockerRequest: ParsedRequest, Equatable {
         tail = try number(4)
         since = try number(5, atMost: DockerRequest.timeMaximum)
         until = try number(6, atMost: DockerRequest.timeMaximum)
-        filters = DockerFilters(values: try fields.members(7) { $0.asArray?.compactMap(\.asText) })
+        filters = DockerFilters(values: try fields.textKeyedMap(7) { $0.asArray?.compactMap(\.asText) })
         problem = fields[8]?.asText
     }
 }

@@ -32,10 +32,10 @@ struct BlobStaging {
             shareDownloadedLayers()
             throw error
         }
-        for name in FileBytes.names(in: own) {
+        for name in FileBytes.entryNames(inDirectory: own) {
             let path = "\(own)/\(name)"
             let isKnown = FileStatus(path, followsLink: false)?.isLink == true
-            guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
+            guard isKnown || DurableFileOperations.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
                 throw WriteFailure.unwritable(shared)
             }
             // Unlink even after a successful rename(2). If another pull has already hard-linked this file to the destination,
@@ -54,7 +54,8 @@ struct BlobStaging {
     /// is safe because a layer gets its name only when it is complete.
     private func shareDownloadedLayers() {
         // Skip names with a dot, which are unpacked trees and converted layouts.
-        for copy in FileBytes.names(in: paths.incomingImagesDirectory) where !copy.contains(".") {
+        for copy in FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory) where !copy.contains(".")
+        {
             let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"
             for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
@@ -63,7 +64,7 @@ struct BlobStaging {
     /// Returns the names of the blobs in `directory` that are layers. A blob is excluded if its first byte could start a
     /// manifest, whether intact or damaged.
     private func layers(in directory: String) -> [String] {
-        FileBytes.names(in: directory).filter { name in
+        FileBytes.entryNames(inDirectory: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             guard file >= 0 else { return false }
             defer { close(file) }

@@ -174,10 +174,10 @@ package struct HostImageClient {
         repeat {
             if let connection = Socket.connected(to: path, isBlocking: true) {
                 Socket.setReceiveTimeout(milliseconds: 30_000, on: connection)
-                let call = HTTPClient.call(request.head, on: connection, milliseconds: 30_000) {
-                    $0.count > BlobRequest.bytesMaximum || HTTPMessageHead.split($0) != nil
+                let call = HTTPClient.sendRequest(request.head, on: connection, milliseconds: 30_000) {
+                    $0.count > BlobRequest.bytesMaximum || HTTPMessageHead.splitAtEmptyLine($0) != nil
                 }
-                if let head = HTTPMessageHead.split(call.received) { return (connection, head) }
+                if let head = HTTPMessageHead.splitAtEmptyLine(call.received) { return (connection, head) }
                 close(connection)
             }
             usleep(250_000)

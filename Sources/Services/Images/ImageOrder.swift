@@ -39,9 +39,10 @@ extension ImageStore {
     /// Fetches the image for a deployment order's digest: from another host, or from its registry by the digest of its index.
     func fetch(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
-        let origin: ImageOrigin? = origin(of: digest, named: name)
+        let origin: MultiPlatformImageInfo? = origin(of: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
-        if origin?.hasOtherImage(for: ImageArchitecture.own) != true, let domain = DomainImages(digest, paths)
+        if origin?.hasVariant(forArchitecture: ImageArchitecture.own) != true,
+            let domain = DomainImages(digest, paths)
         {
             var source = ImageSource(of: name)
             source.domain = domain
@@ -58,7 +59,7 @@ extension ImageStore {
 
     /// Returns the image's registry origin from the stored orders. The orders are used because an image that came from another
     /// host has no local record of its origin.
-    package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
+    package func origin(of digest: String, named name: ImageName) -> MultiPlatformImageInfo? {
         StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.fullName]
         }.first

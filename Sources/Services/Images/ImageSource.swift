@@ -146,9 +146,10 @@ package struct ImageSource {
 
     /// Returns a fingerprint of the layout's files, which changes while the download makes progress.
     private static func progressFingerprint(in layout: String) -> String {
-        FileBytes.names(in: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(
-            separator: ",")
-            + " \(FileBytes.names(in: layout + "/blobs/sha256").count)"
+        FileBytes.entryNames(inDirectory: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }
+            .joined(
+                separator: ",")
+            + " \(FileBytes.entryNames(inDirectory: layout + "/blobs/sha256").count)"
     }
 
     /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is none.

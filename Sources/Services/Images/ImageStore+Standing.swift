@@ -12,7 +12,7 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of a file that lists, one per line, the deployed digests that the local image `name` is meant to replace.
-    func replacedDigestsFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
+    func replacedDigestsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".replaces" }
 
     /// Records which deployed digests a newly stored image is meant to replace.
     ///
@@ -37,7 +37,7 @@ extension ImageStore {
         guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
         // Fall back to comparing times, because earlier releases didn't write this file.
         let isMeant: Bool =
-            FileBytes.text(replacedDigestsFile(name))?.split(separator: "\n").contains(digest[...])
+            FileBytes.readText(replacedDigestsFile(name))?.split(separator: "\n").contains(digest[...])
             ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
         return isMeant ? nil : digest
     }
@@ -52,7 +52,7 @@ extension ImageStore {
     /// `image` is only another platform's build of the same version.
     package func digestForOrder(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?)
         -> (
-            digest: String, origin: ImageOrigin?
+            digest: String, origin: MultiPlatformImageInfo?
         )
     {
         if let standing, let digest = standing.images[name],
@@ -60,14 +60,16 @@ extension ImageStore {
         {
             return (
                 digest,
-                standing.imageOrigins[name.fullName] ?? (image.index.isEmpty ? nil : ImageOrigin(of: image))
+                standing.imageOrigins[name.fullName]
+                    ?? (image.index.isEmpty ? nil : MultiPlatformImageInfo(of: image))
             )
         }
-        guard image.index.isEmpty else { return (image.digest, ImageOrigin(of: image)) }
+        guard image.index.isEmpty else { return (image.digest, MultiPlatformImageInfo(of: image)) }
         // A pulled image may have no known origin, because an earlier release didn't record its platforms.
         return (
             image.digest,
-            origin(of: image.digest, named: name) ?? (isFromRegistry(name) ? nil : ImageOrigin(of: image))
+            origin(of: image.digest, named: name)
+                ?? (isFromRegistry(name) ? nil : MultiPlatformImageInfo(of: image))
         )
     }
 

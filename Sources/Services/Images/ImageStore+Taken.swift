@@ -9,13 +9,14 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
-    func dockerImportsFile(_ name: ImageName) -> String { paths.imageFile(name) + ".taken" }
+    func dockerImportsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".taken" }
 
     /// Returns the digests of the images imported from Docker, keyed by service name.
     func dockerImportDigests(of name: ImageName) -> [String: String] {
-        let rows: [[Substring]] = (FileBytes.text(dockerImportsFile(name)) ?? "").split(separator: "\n").map {
-            $0.split(separator: " ")
-        }
+        let rows: [[Substring]] = (FileBytes.readText(dockerImportsFile(name)) ?? "").split(separator: "\n")
+            .map {
+                $0.split(separator: " ")
+            }
         return Dictionary(rows.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
     }
 

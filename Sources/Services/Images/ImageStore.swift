@@ -34,25 +34,27 @@ package struct ImageStore {
     /// The paths that any image here declares as volumes.
     package var declaredVolumePaths: [String] {
         (images() + images(in: paths.pinnedImagesDirectory)).flatMap(\.volumes).compactMap {
-            try? ConfigurationGrammar.volumeTarget($0)
+            try? ConfigurationGrammar.parseMountTarget($0)
         }
     }
 
     private func images(in directory: String) -> [StoredImage] {
-        FileBytes.names(in: directory).filter { !$0.contains(".") }.compactMap {
+        FileBytes.entryNames(inDirectory: directory).filter { !$0.contains(".") }.compactMap {
             image(at: "\(directory)/\($0)")
         }.sorted { $0.title < $1.title }
     }
 
     package func image(_ name: ImageName) -> StoredImage? {
-        image(at: paths.imageFile(name)).flatMap { FileStatus(paths.imageTree($0)) == nil ? nil : $0 }
+        image(at: paths.imageMetadataFile(name)).flatMap {
+            FileStatus(paths.unpackedImageDirectory($0)) == nil ? nil : $0
+        }
     }
 
     /// Returns the image that this host runs for a deployed digest, even if its name now refers to another image.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
-        let pinned: StoredImage? = image(at: paths.imageFile(name, pinned: digest))
+        let pinned: StoredImage? = image(at: paths.imageMetadataFile(name, pinned: digest))
         return [image(name).flatMap { $0.digest == digest ? $0 : nil }, pinned].compactMap { $0 }.first {
-            FileStatus(paths.imageTree($0)) != nil
+            FileStatus(paths.unpackedImageDirectory($0)) != nil
         }
     }
 
@@ -60,7 +62,7 @@ package struct ImageStore {
     package func image(_ name: ImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.fullName && $0.index == index && !index.isEmpty
-                && FileStatus(paths.imageTree($0)) != nil
+                && FileStatus(paths.unpackedImageDirectory($0)) != nil
         }
     }
 
@@ -138,15 +140,15 @@ package struct ImageStore {
     }
 
     func pin(_ image: StoredImage, as name: ImageName, for digest: String) throws(CommandError) {
-        try write(image, to: paths.imageFile(name, pinned: digest))
+        try write(image, to: paths.imageMetadataFile(name, pinned: digest))
     }
 
     package func assignName(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
         if let former = image(name), former.digest != stored.digest {
-            try write(former, to: paths.imageFile(name, pinned: former.digest))
+            try write(former, to: paths.imageMetadataFile(name, pinned: former.digest))
         }
-        try write(stored, to: paths.imageFile(name))
-        unlink(paths.imageFile(name, pinned: stored.digest))
+        try write(stored, to: paths.imageMetadataFile(name))
+        unlink(paths.imageMetadataFile(name, pinned: stored.digest))
     }
 
     /// Runs `body` under the shared lock, so that `removeUnusedData` deletes no image data meanwhile.
@@ -165,7 +167,7 @@ package struct ImageStore {
     private func unpack(_ original: String, _ document: ImageDocument, _ image: StoredImage, by draft: String)
         throws(CommandError)
     {
-        let location = paths.imageTree(image)
+        let location = paths.unpackedImageDirectory(image)
         guard FileStatus(location) == nil else { return }
         if image.hasOneOwner {
             Notices.send(
@@ -214,7 +216,7 @@ package struct ImageStore {
     /// Returns a small set of unpacked trees that together contain all of the image's layers that are already present.
     private func trees(sharing document: ImageDocument, _ image: StoredImage) -> [String] {
         let others = (images() + images(in: paths.pinnedImagesDirectory)).filter {
-            $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.imageTree($0)) != nil
+            $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.unpackedImageDirectory($0)) != nil
         }.map { other in
             (other, (try? ImageDocument(in: "\(paths.imageLayoutsDirectory)/\(other.hash)"))?.layers ?? [])
         }
@@ -224,7 +226,7 @@ package struct ImageStore {
         }),
             !open.isDisjoint(with: layers)
         {
-            trees.append(paths.imageTree(best))
+            trees.append(paths.unpackedImageDirectory(best))
             open.subtract(layers)
         }
         return trees
@@ -233,8 +235,8 @@ package struct ImageStore {
     private func commitLayout(_ layout: String, at location: String) throws(CommandError) {
         guard FileStatus(location) == nil else { return }
         // Tolerate an existing directory, because another pull may have finished first with the same blobs.
-        guard ["index.json", "oci-layout"].allSatisfy({ Durable.sync("\(layout)/\($0)") }),
-            Durable.rename(layout, to: location) || errno == EEXIST || errno == ENOTEMPTY
+        guard ["index.json", "oci-layout"].allSatisfy({ DurableFileOperations.sync("\(layout)/\($0)") }),
+            DurableFileOperations.rename(layout, to: location) || errno == EEXIST || errno == ENOTEMPTY
         else { throw WriteFailure.unwritable(location) }
     }
 
@@ -253,7 +255,8 @@ package struct ImageStore {
             throw CommandError(
                 "\(image.title) is in use by a workload", fix: "stop the workload first; see mesh status")
         }
-        guard let name = try? ImageName(parsing: image.name), unlink(paths.imageFile(name)) == 0 else {
+        guard let name = try? ImageName(parsing: image.name), unlink(paths.imageMetadataFile(name)) == 0
+        else {
             throw WriteFailure.unwritable(image.name)
         }
         unlink(originLink(name))
@@ -262,7 +265,7 @@ package struct ImageStore {
     }
 
     package func isRunning(_ image: StoredImage) -> Bool {
-        let tree = open(paths.imageTree(image), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        let tree = open(paths.unpackedImageDirectory(image), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if tree >= 0 { close(tree) } }
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0
     }
@@ -275,11 +278,11 @@ package struct ImageStore {
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
         let known = images() + prunePinned()
-        var over = FileBytes.names(in: paths.incomingImagesDirectory).map {
+        var over = FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory).map {
             "\(paths.incomingImagesDirectory)/\($0)"
         }
-        let trees = Set(known.map(paths.imageTree))
-        for name in FileBytes.names(in: paths.imageTreesDirectory) {
+        let trees = Set(known.map(paths.unpackedImageDirectory))
+        for name in FileBytes.entryNames(inDirectory: paths.imageTreesDirectory) {
             let location = "\(paths.imageTreesDirectory)/\(name)"
             let tree = open(location, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if !trees.contains(location), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
@@ -289,7 +292,7 @@ package struct ImageStore {
         }
         let hashes = Set(known.map(\.hash))
         var needed: Set<String> = []
-        for hash in FileBytes.names(in: paths.imageLayoutsDirectory) {
+        for hash in FileBytes.entryNames(inDirectory: paths.imageLayoutsDirectory) {
             let layout = "\(paths.imageLayoutsDirectory)/\(hash)"
             if hashes.contains(hash) {
                 needed.formUnion(
@@ -299,7 +302,9 @@ package struct ImageStore {
             }
         }
         let blobs = paths.imageBlobsDirectory + "/sha256"
-        for blob in FileBytes.names(in: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
+        for blob in FileBytes.entryNames(inDirectory: blobs) where !needed.contains(blob) {
+            unlink("\(blobs)/\(blob)")
+        }
         guard !over.isEmpty else { return }
         _ = try UserNamespaceRun.removeTrees(over)
     }
@@ -313,13 +318,15 @@ package struct ImageStore {
 
     /// Deletes the pins that are no longer needed, and returns the images that stay pinned.
     private func prunePinned() -> [StoredImage] {
-        let files: [String] = FileBytes.names(in: paths.pinnedImagesDirectory).filter { !$0.contains(".") }
+        let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
+            !$0.contains(".")
+        }
         let ordered = files.isEmpty ? [] : StoredOrders.images(in: paths)
         return files.map { "\(paths.pinnedImagesDirectory)/\($0)" }.compactMap { path in
             guard let image = image(at: path), let name = try? ImageName(parsing: image.name) else {
                 return nil
             }
-            if ordered.contains(where: { $0[name].map { paths.imageFile(name, pinned: $0) } == path })
+            if ordered.contains(where: { $0[name].map { paths.imageMetadataFile(name, pinned: $0) } == path })
                 || dockerImportDigests(of: name).values.contains(image.digest)
             {
                 return image
@@ -349,7 +356,7 @@ package struct ImageStore {
     }
 
     /// Returns the path of a symlink whose target is the digest that the name had in its registry.
-    package func originLink(_ name: ImageName) -> String { paths.imageFile(name) + ".fetched" }
+    package func originLink(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".fetched" }
 }
 
 extension StoredImage {

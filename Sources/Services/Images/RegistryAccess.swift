@@ -120,7 +120,7 @@ package struct RegistryAccess {
         var changed: [String: [String: String]] = former
         body(&changed)
         guard changed != former else { return }
-        let item: CBOR = .members(changed) { .members($0, as: CBOR.text) }
+        let item: CBOR = .textKeyedMap(changed) { .textKeyedMap($0, as: CBOR.text) }
         try KeyFiles.replace(paths.registryAccessFile, item.encoded())
     }
 }

@@ -35,7 +35,9 @@ package enum TagProbe {
         func head(_ fields: [String]) -> HTTPMessageHead? {
             let bytes: [UInt8]? = curl(
                 ["--head", address], fields + ["Accept: \(types.joined(separator: ", "))"])
-            return bytes.flatMap { HTTPMessageHead.split($0) }.map { HTTPMessageHead(parsing: $0.lines) }
+            return bytes.flatMap { HTTPMessageHead.splitAtEmptyLine($0) }.map {
+                HTTPMessageHead(parsing: $0.lines)
+            }
         }
         let answer: Answer? = try? access.withStoredVariables(name) {
             var response: HTTPMessageHead? = head([])
@@ -95,13 +97,15 @@ package enum TagProbe {
         let home: String = ProcessEnvironment.environment()["HOME"] ?? ""
         return ["/etc/containers/registries.conf", home + "/.config/containers/registries.conf"].contains {
             file in
-            ([file] + FileBytes.names(in: file + ".d").map { "\(file).d/\($0)" }).compactMap(FileBytes.text)
-                .contains { text in
-                    text.split(separator: "\n").map { $0.drop { $0 == " " } }.contains {
-                        ($0.hasPrefix("prefix") || $0.hasPrefix("location"))
-                            && ($0.contains(registry) || $0.contains("*"))
-                    }
+            ([file] + FileBytes.entryNames(inDirectory: file + ".d").map { "\(file).d/\($0)" }).compactMap(
+                FileBytes.readText
+            )
+            .contains { text in
+                text.split(separator: "\n").map { $0.drop { $0 == " " } }.contains {
+                    ($0.hasPrefix("prefix") || $0.hasPrefix("location"))
+                        && ($0.contains(registry) || $0.contains("*"))
                 }
+            }
         }
     }
 }

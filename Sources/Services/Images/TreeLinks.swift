@@ -41,7 +41,7 @@ package struct TreeLinks {
         guard new >= 0, other >= 0, depth < TreeLinks.depthMaximum, fstat(new, &directory) == 0 else {
             return
         }
-        for name in FileBytes.names(in: "/proc/self/fd/\(new)") {
+        for name in FileBytes.entryNames(inDirectory: "/proc/self/fd/\(new)") {
             var ours = stat()
             var theirs = stat()
             guard fstatat(new, name, &ours, AT_SYMLINK_NOFOLLOW) == 0,

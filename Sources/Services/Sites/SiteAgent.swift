@@ -100,7 +100,7 @@ package final class SiteAgent {
             .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
         host.status.hasKeys = HostPeer.local(paths)?.mayRunEverything ?? true
-        let keys = FileBytes.names(in: paths.ordersDirectory(.domain)).filter {
+        let keys = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
         for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {

@@ -15,7 +15,7 @@ struct SiteChangeWatcher {
     private(set) var pace = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private let paths: MeshPaths
     private var revisions: RevisionWatch
-    private let files: ChangeSignal? = ChangeSignal()
+    private let files: FileChangeWatcher? = FileChangeWatcher()
     private var seesAll = false
 
     init(_ paths: MeshPaths) {
@@ -39,7 +39,7 @@ struct SiteChangeWatcher {
         // Wait briefly to coalesce a burst of changes.
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
-        files?.clear()
+        files?.discardPendingEvents()
         pace.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
         return true
     }

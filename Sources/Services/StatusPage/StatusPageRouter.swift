@@ -74,7 +74,8 @@ package struct StatusPageRouter {
     /// Returns the response body: a JSON line with the host, the time and any warnings, followed by the unchanged report.
     private static func body(_ answer: CommandOutput) -> [UInt8] {
         let facts: JSON = .object([
-            "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallTime.currentSeconds()),
+            "host": .text(WorkloadName.dnsLabel(fromHostName: ownHostName())),
+            "now": .number(WallTime.currentSeconds()),
             "errors": .text(answer.warning),
         ])
         return Array("\(facts)\n\(answer.text)".utf8)

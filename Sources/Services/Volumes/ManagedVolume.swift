@@ -30,8 +30,8 @@ package struct ManagedVolume {
 
     package static func all(in paths: MeshPaths) -> [ManagedVolume] {
         let root = paths.state + "/volumes"
-        return FileBytes.names(in: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
-            FileBytes.names(in: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
+        return FileBytes.entryNames(inDirectory: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
+            FileBytes.entryNames(inDirectory: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
                 ManagedVolume(namespace: namespace, name: $0, directory: "\(root)/\(namespace)/\($0)")
             }
         }
@@ -113,7 +113,7 @@ package struct ManagedVolume {
         guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
         defer { free(parent) }
         let place = String(cString: parent) + "/" + name
-        guard let mounted = MountTable.points(within: place).first.map({ place + $0 }) else { return }
+        guard let mounted = MountTable.mountPoints(within: place).first.map({ place + $0 }) else { return }
         throw CommandError(
             "another disk is mounted at \(mounted), and mesh does not modify it", fix: "unmount it first")
     }

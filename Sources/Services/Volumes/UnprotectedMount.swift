@@ -66,6 +66,6 @@ extension ImageStore {
         let stored = (try? ImageName(parsing: name)).flatMap { name in
             digests[name].flatMap { image(name, digest: $0) } ?? image(name)
         }
-        return stored?.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }.sorted()
+        return stored?.volumes.compactMap { try? ConfigurationGrammar.parseMountTarget($0) }.sorted()
     }
 }

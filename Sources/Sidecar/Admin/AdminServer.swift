@@ -137,7 +137,7 @@ final class AdminServer {
         do {
             var read = try WorkloadConfiguration(canonical: body)
             (read.isBeside, read.metricsPort) = (driver.isBeside, driver.core.configuration.metricsPort)
-            if read.isBeside { BesideMode.addCallAddresses(to: &read) }
+            if read.isBeside { StandaloneSidecarMode.assignCalleeAddresses(in: &read) }
             new = driver.isGateway ? read.withoutRelayProgram : read
         } catch {
             return .text(400, "request body is not a configuration in canonical form: \(error)")
@@ -145,17 +145,17 @@ final class AdminServer {
         let old = driver.core.configuration
         if new.isBeside {
             do throws(ConfigurationError) {
-                try BesideMode.check(new)
-                try BesideMode.checkReload(from: old, to: new)
+                try StandaloneSidecarMode.checkSupported(new)
+                try StandaloneSidecarMode.checkReload(from: old, to: new)
             } catch { return .text(409, "\(error)") }
         }
         // Pub/sub channels require a state store. Once the sidecar has a store, it keeps the store even if the new config needs none.
-        let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
+        let fixed = old.changedKeysNeedingRestart(in: new, hasStateStore: driver.replica.hasSlot)
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")
         }
         if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
-        let changed = old.liveKeysChanged(in: new)
+        let changed = old.changedReloadableKeys(in: new)
         if !changed.isEmpty {
             driver.submit(.configuration(new))
             driver.channels.applyConfiguration()
@@ -166,7 +166,9 @@ final class AdminServer {
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
             if new.isBeside {
-                for line in BesideMode.describeCallAddresses(of: new) { driver.logger.notice("\(line)") }
+                for line in StandaloneSidecarMode.describeCalleeAddresses(of: new) {
+                    driver.logger.notice("\(line)")
+                }
             }
         }
         return .json { $0.member("changed", strings: changed) }

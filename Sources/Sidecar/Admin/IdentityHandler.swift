@@ -76,7 +76,7 @@ struct IdentityHandler {
     }
 
     private static func write(
-        _ executable: CertificateContents.Executable?, to json: inout JSONWriter
+        _ executable: CertificateContents.AttestedExecutable?, to json: inout JSONWriter
     ) {
         guard let executable else { return json.member("executable", nil) }
         json.member("executable") { json in
@@ -121,7 +121,7 @@ struct IdentityHandler {
     }
 }
 
-extension CertificateContents.Executable.Attestation {
+extension CertificateContents.AttestedExecutable.Attestation {
     var name: String {
         switch self {
         case .own: "self"

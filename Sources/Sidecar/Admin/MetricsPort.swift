@@ -52,7 +52,7 @@ final class MetricsPort {
         if let path = ["/metrics", "/ready", "/live"].first(where: asks) {
             driver.admin.respond(to: AdminRequest(method: .get, path: path, body: []), answer)
         } else if asks(for: "/drained") {
-            awaitDrain(until: .current() + BesideMode.drainTimeout, on: channel, answer)
+            awaitDrain(until: .current() + StandaloneSidecarMode.drainTimeout, on: channel, answer)
         } else {
             answer(.text(404, "this port serves GET /metrics, /ready, /live and /drained"))
         }
@@ -95,7 +95,7 @@ final class MetricsPort {
             guard let known = received.take() else { return }
             let bytes: [UInt8] = known + unwrapInboundIn(data).readableBytesView
             guard bytes.count <= Self.headBytesMaximum else { return context.close(promise: nil) }
-            guard HTTPMessageHead.split(bytes) != nil else {
+            guard HTTPMessageHead.splitAtEmptyLine(bytes) != nil else {
                 received = bytes
                 return
             }

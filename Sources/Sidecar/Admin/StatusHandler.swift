@@ -70,7 +70,7 @@ struct StatusHandler {
         json.member("version", driver.core.configuration.effectiveVersion)
         json.member("datapath", driver.isBeside ? "beside" : driver.network?.datapath.rawValue)
         if driver.isBeside {
-            json.member("unprotected", strings: BesideMode.unprotected)
+            json.member("unprotected", strings: StandaloneSidecarMode.unprotected)
             if let ports = driver.program.exposedPorts() {
                 json.member("exposed_ports", strings: ports.map(\.description))
             }

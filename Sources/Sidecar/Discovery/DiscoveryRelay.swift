@@ -82,13 +82,15 @@ final class DiscoveryRelay {
         if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinDuration { return }
         last = (datagram, now)
         let isSearch = group.expectsUnicastReply(datagram.data, fromPort: datagram.source.port)
-        guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.take(at: now) else { return }
+        guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.tryTakeToken(at: now) else {
+            return
+        }
         let search = isSearch ? searchSocket(of: datagram.source) : nil
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
-            let data = group.rewritten(
-                group.requestingMulticastAnswers(datagram.data), own: own,
-                as: membership.network.addresses.address)
+            let data = group.replacingAddress(
+                in: group.requestingMulticastAnswers(datagram.data), workloadAddress: own,
+                withHostAddress: membership.network.addresses.address)
             echoes[DiscoveryRelay.hash(data, Socket.localEndpoint(of: socket.descriptor)?.port)] = now
             _ = mesh_send_multicast_by(socket.descriptor, membership.network.device, group == .mdns ? 255 : 2)
             Socket.sendDatagram(data, by: socket.descriptor, to: group.endpoint)
@@ -104,7 +106,7 @@ final class DiscoveryRelay {
                 received: { [unowned self] data, sender in
                     guard let sender,
                         members.keys.contains(where: { $0.network.addresses.contains(sender.address) }),
-                        driver.core.isEgressAllowed, inward.take(at: now)
+                        driver.core.isEgressAllowed, inward.tryTakeToken(at: now)
                     else { return }
                     deliver(DiscoveryDatagram(source: sender, destination: asker, data: data))
                 })
@@ -119,7 +121,7 @@ final class DiscoveryRelay {
         guard var sender, addresses.contains(sender.address), driver.core.isEgressAllowed else { return }
         let isEcho =
             sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
-        guard !isEcho, inward.take(at: now) else { return }
+        guard !isEcho, inward.tryTakeToken(at: now) else { return }
         let data = group.requestingMulticastAnswers(data)
         if group.expectsUnicastReply(data, fromPort: sender.port) {
             guard let socket = proxySocket(for: sender, as: membership),
@@ -150,12 +152,13 @@ final class DiscoveryRelay {
                         == 0
                 },
                 received: { [unowned self] data, _ in
-                    guard let member = members[membership], driver.core.isEgressAllowed, outward.take(at: now)
+                    guard let member = members[membership], driver.core.isEgressAllowed,
+                        outward.tryTakeToken(at: now)
                     else {
                         return
                     }
-                    let answer = membership.group.rewritten(
-                        data, own: own, as: membership.network.addresses.address)
+                    let answer = membership.group.replacingAddress(
+                        in: data, workloadAddress: own, withHostAddress: membership.network.addresses.address)
                     Socket.sendDatagram(answer, by: member.descriptor, to: asker)
                 })
         }
@@ -223,7 +226,7 @@ final class DiscoveryRelay {
         var found: [Network] = []
         for device in (try? System.enumerateDevices()) ?? [] where device.multicastSupported {
             guard let address = device.address.flatMap({ Endpoint($0)?.address }), let number = address.v4,
-                AddressReach(IPv4Address(number: number)) == .inward,
+                EgressAddressClass(IPv4Address(number: number)) == .inward,
                 let mask = device.netmask.flatMap({ Endpoint($0)?.address.v4 }),
                 !found.contains(where: { $0.device == device.interfaceIndex })
             else { continue }

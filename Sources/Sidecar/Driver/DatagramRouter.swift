@@ -17,7 +17,7 @@ final class DatagramRouter: DatagramOwner {
     /// The flows that are UDP associations.
     private var associations: Set<FlowHandle> = []
     private var isSweepScheduled = false
-    private var eviction = AssociationEviction()
+    private var eviction = UDPAssociationEvictor()
     /// The sockets for sending ICMP port unreachable messages, created on first use.
     private var errorSockets: [SocketKind: Int32] = [:]
     private var stackListeners: [Endpoint: DatagramListener] = [:]
@@ -45,7 +45,7 @@ final class DatagramRouter: DatagramOwner {
     }
 
     func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
-        let dial = RefusedDial(source: source, destination: destination, .udp)
+        let dial = RefusedConnection(source: source, destination: destination, .udp)
         // Copy the datagram, so that the much larger read buffer can be released.
         let datagram = ByteBuffer(bytes: bytes.readableBytesView)
         driver.dials.hold(dial) { [unowned self] in
@@ -231,8 +231,8 @@ final class DatagramRouter: DatagramOwner {
 
     private func hasRoomForAssociation() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
-        let evicted: [any UDPAssociation] = eviction.selectVictims(
-            among: associations.compactMap { driver.router.flows[$0] as? any UDPAssociation }.map {
+        let evicted: [any UDPAssociation] = eviction.selectIdleAssociations(
+            from: associations.compactMap { driver.router.flows[$0] as? any UDPAssociation }.map {
                 ($0, $0.lastUse)
             },
             at: .current())

@@ -30,7 +30,7 @@ import Workloads
 
 final class Driver {
     let loop: any EventLoop
-    let launch: SidecarStart
+    let launch: SidecarStartParameters
     let paths: MeshPaths
     let workload: WorkloadName
     /// Whether this sidecar is a gateway, which has no program.
@@ -83,7 +83,7 @@ final class Driver {
     // MARK: Life cycle
 
     private(set) var stage = Stage.starting
-    private(set) var network: SidecarNetwork?
+    private(set) var network: SidecarNetworkSetup?
     private var isOrphan = false
     private lazy var idleMemory = IdleMemoryReleaser(eventLoop: loop)
     var counters = SidecarCounters()
@@ -93,7 +93,10 @@ final class Driver {
     /// Whether this sidecar is shutting down, because its program exited or it is being replaced.
     var isShuttingDown: Bool { drainer.isDraining || stage == .stopping }
 
-    init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
+    init(
+        launch: SidecarStartParameters, configuration: WorkloadConfiguration, loop: any EventLoop,
+        logger: Logger
+    ) {
         self.launch = launch
         self.loop = loop
         self.logger = logger
@@ -111,21 +114,22 @@ final class Driver {
                     directory + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
                 : nil,
             gate: DecisionGate(clock: { MonotonicTime.current() }), now: startedAt)
-        core.ranges = LaunchRanges(
-            file: FileBytes.read(directory + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum)
+        core.ranges = LaunchAddressRanges(
+            file: FileBytes.read(
+                directory + "/" + LaunchAddressRanges.fileName, limit: Limits.smallFileBytesMaximum)
         )
         core.statement = FileBytes.read(
             directory + "/" + InstanceAddressInfo.fileName, limit: Limits.smallFileBytesMaximum
         )
         .flatMap { InstanceAddressInfo(parsing: $0) }
-        core.searchDomains = SearchDomains.read(
-            FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
-            host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
+        core.searchDomains = SearchDomains.parse(
+            resolvConf: FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
+            hostName: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
         launcher = LauncherLink(logger: logger)
         recorder = FlowRecorder(configuration, launch: launch, paths: paths, loop: loop, logger: logger)
     }
 
-    var range: MeshRange { core.ranges.own }
+    var range: VirtualAddressRange { core.ranges.own }
 
     var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
@@ -272,7 +276,7 @@ final class Driver {
         }
     }
 
-    private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
+    private func attachNetwork(_ network: SidecarNetworkSetup, tap device: Int32?) {
         self.network = network
         tap.attach(device)
         http?.ports?.attachNetwork(network)
@@ -315,8 +319,11 @@ final class Driver {
             "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? (isBeside ? "beside its program" : "without a program"))"
         )
         if isBeside {
-            for line in BesideMode.describeCallAddresses(of: core.configuration) { logger.notice("\(line)") }
-            logger.notice("not protected with --beside: \(BesideMode.unprotected.joined(separator: "; "))")
+            for line in StandaloneSidecarMode.describeCalleeAddresses(of: core.configuration) {
+                logger.notice("\(line)")
+            }
+            logger.notice(
+                "not protected with --beside: \(StandaloneSidecarMode.unprotected.joined(separator: "; "))")
         }
         if SecretMemory.pages.unlocked > 0 {
             logger.warning(

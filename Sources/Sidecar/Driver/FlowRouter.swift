@@ -96,7 +96,7 @@ final class FlowRouter: FlowOwner {
 
     /// Takes ownership of a connection from the workload to a peer's virtual IP.
     func acceptOutbound(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
-        if stack == nil { Socket.resetOnClose(socket) }
+        if stack == nil { Socket.setResetOnClose(socket) }
         guard driver.stage != .stopping, socketCount + closingCount < flowsMaximum else {
             driver.counters.refusedConnections += 1
             stack?.reset()

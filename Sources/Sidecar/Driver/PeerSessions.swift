@@ -102,7 +102,7 @@ final class PeerSessions: PeerLinkDelegate {
     private func prepareCipher() {
         guard !isCipherPrepared else { return }
         isCipherPrepared = true
-        try? startThread(named: "mesh-cipher") { prepareBulkCipher() }
+        try? startThread(named: "mesh-cipher") { preloadLibcrypto() }
     }
 
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) {

@@ -10,9 +10,9 @@ import Workloads
 /// because another program may release the port, or the address may be assigned later.
 final class GatewaySockets {
     private let driver: Driver
-    private var open: [(line: Publication, descriptor: Int32)] = []
-    private var failed: [(line: Publication, code: Int32)] = []
-    private var lines: [Publication] = []
+    private var open: [(line: PortPublication, descriptor: Int32)] = []
+    private var failed: [(line: PortPublication, code: Int32)] = []
+    private var lines: [PortPublication] = []
     private var retry: Scheduled<Void>?
     /// The number of request rounds since `lines` changed.
     private var attempts = 0
@@ -20,8 +20,8 @@ final class GatewaySockets {
     init(_ driver: Driver) { self.driver = driver }
 
     /// Returns the socket for a `publish` entry, or -1 if it isn't open.
-    func socket(of line: Publication) -> Int32 {
-        open.first { $0.line.sharesSocket(of: line) }?.descriptor ?? -1
+    func socket(of line: PortPublication) -> Int32 {
+        open.first { $0.line.sharesSocket(with: line) }?.descriptor ?? -1
     }
 
     /// Stops requesting sockets, and rejects late responses.
@@ -31,14 +31,16 @@ final class GatewaySockets {
     }
 
     /// Returns the errno of the last attempt to open the entry's socket, or nil if it is open or hasn't been tried.
-    func failure(of line: Publication) -> Int32? { failed.first { $0.line.sharesSocket(of: line) }?.code }
+    func failure(of line: PortPublication) -> Int32? {
+        failed.first { $0.line.sharesSocket(with: line) }?.code
+    }
 
     /// Requests the missing sockets for the `publish` entries in `lines`.
     ///
     /// - Returns: the sockets that are no longer needed. This method doesn't close them.
-    func reconcile(with lines: [Publication]) -> [Int32] {
+    func reconcile(with lines: [PortPublication]) -> [Int32] {
         guard lines != self.lines else { return [] }
-        func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.sharesSocket) }
+        func isUnused(_ line: PortPublication) -> Bool { !lines.contains(where: line.sharesSocket) }
         let unused = open.filter { isUnused($0.line) }.map(\.descriptor)
         open.removeAll { isUnused($0.line) }
         failed.removeAll { isUnused($0.line) }
@@ -63,13 +65,13 @@ final class GatewaySockets {
     }
 
     /// Stores the launcher's response for a `publish` entry, and returns whether the entry now has a new socket.
-    func store(_ socket: Int32?, for line: Publication, failure: Int32) -> Bool {
+    func store(_ socket: Int32?, for line: PortPublication, failure: Int32) -> Bool {
         guard lines.contains(where: line.sharesSocket), self.socket(of: line) < 0 else {
             if let socket { Glibc.close(socket) }
             return false
         }
         let before = self.failure(of: line)
-        failed.removeAll { $0.line.sharesSocket(of: line) }
+        failed.removeAll { $0.line.sharesSocket(with: line) }
         guard let socket else {
             failed.append((line, failure))
             if before != failure {

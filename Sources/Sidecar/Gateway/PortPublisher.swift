@@ -12,7 +12,7 @@ import Workloads
 
 /// The state of an outside client's flow, apart from its socket.
 private struct OutsideClient {
-    let line: Publication
+    let line: PortPublication
     /// Called once, when the client's flow closes.
     let release: () -> Void
 }
@@ -27,7 +27,7 @@ final class PortPublisher {
     private var publishedSockets: [Int32] = []
     /// The TCP listeners that were shut down when the program exited. The port proxy still needs their descriptors to match open
     /// connections to rules.
-    private var closedPorts: [(line: Publication, socket: Int32)] = []
+    private var closedPorts: [(line: PortPublication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
     /// The UDP sockets of the `publish` entries that forward to other workloads.
     private var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
@@ -65,7 +65,7 @@ final class PortPublisher {
             self.portProxy = portProxy
             let sockets: [Int32] = lines.map { line in
                 guard !isClosed else {
-                    return closedPorts.first { $0.line.sharesSocket(of: line) }?.socket ?? -1
+                    return closedPorts.first { $0.line.sharesSocket(with: line) }?.socket ?? -1
                 }
                 return requestsPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
             }
@@ -140,7 +140,7 @@ final class PortPublisher {
     }
 
     /// Returns the socket for a `publish` entry, binding it if necessary. Logs the error and returns -1 if that fails.
-    private func publishedSocket(for publication: Publication) -> Int32 {
+    private func publishedSocket(for publication: PortPublication) -> Int32 {
         if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
         let address = publication.address?.bytes ?? []
         let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
@@ -182,13 +182,14 @@ final class PortPublisher {
                     "clients",
                     UInt64(
                         seen.count { $0.rule == entry.decision.rule }
-                            + clients.values.count { $0.line.sharesSocket(of: publication) }))
+                            + clients.values.count { $0.line.sharesSocket(with: publication) }))
             }
         }
         json.member("stand_ins", array: substitutes) { writer, pair in
             writer.object {
                 $0.member("address", pair.address.description)
-                $0.member("address_v6", SubstituteAddresses.v6(of: pair.address).description)
+                $0.member(
+                    "address_v6", SubstituteClientAddresses.ipv6Equivalent(of: pair.address).description)
                 $0.member("client", pair.client.description)
             }
         }
@@ -201,12 +202,12 @@ final class PortPublisher {
     func isClient(_ id: FlowHandle) -> Bool { clients[id] != nil }
 
     /// Registers an outside client's flow. `release` is called once, when the flow closes.
-    func addClient(_ id: FlowHandle, of line: Publication, release: @escaping () -> Void) {
+    func addClient(_ id: FlowHandle, of line: PortPublication, release: @escaping () -> Void) {
         clients[id] = OutsideClient(line: line, release: release)
     }
 
     /// Handles the launcher's response to a request for a port.
-    func handlePortResponse(_ line: Publication, _ socket: Int32?, failure: Int32) {
+    func handlePortResponse(_ line: PortPublication, _ socket: Int32?, failure: Int32) {
         if gatewaySockets.store(socket, for: line, failure: failure) { apply(driver.core.portProxyRules) }
     }
 
@@ -241,7 +242,7 @@ final class PortPublisher {
     ///
     /// - Parameter sockets: one for each `publish` entry, or -1 if it isn't open.
     /// - Returns: `sockets`, with -1 in place of those that were moved.
-    private func adoptDatagramSockets(_ lines: [Publication], _ sockets: [Int32]) -> [Int32] {
+    private func adoptDatagramSockets(_ lines: [PortPublication], _ sockets: [Int32]) -> [Int32] {
         var former = publishedDatagrams
         publishedDatagrams = [:]
         defer { for socket in former.keys { driver.socketEvents.unwatch(socket) } }
@@ -255,9 +256,9 @@ final class PortPublisher {
     }
 }
 
-extension Publication {
+extension PortPublication {
     fileprivate func isServed(by socket: Int32) -> Bool {
-        let type = Socket.value(.general(SO_TYPE), of: socket)
+        let type = Socket.value(.socketLevel(SO_TYPE), of: socket)
         guard let local = Socket.localEndpoint(of: socket), local.port == port.port,
             (type == Int32(SOCK_STREAM.rawValue)) == (port.protocol == .tcp)
         else { return false }

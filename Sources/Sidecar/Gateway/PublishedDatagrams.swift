@@ -13,7 +13,7 @@ import Workloads
 /// Handles the datagrams of one published UDP port. Must be used only on the event loop.
 final class PublishedDatagrams: SocketHandler {
     private let socket: Int32
-    private var line: Publication
+    private var line: PortPublication
     private unowned let driver: Driver
     /// The client and local address to use for replies, for each client that has an association.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
@@ -29,14 +29,14 @@ final class PublishedDatagrams: SocketHandler {
         _ = mesh_answer_datagram(socket, bytes, bytes.count, &ends)
     }
 
-    init(_ socket: Int32, _ line: Publication, _ driver: Driver) {
+    init(_ socket: Int32, _ line: PortPublication, _ driver: Driver) {
         self.socket = socket
         self.line = line
         self.driver = driver
         _ = driver.socketEvents.watchLevelTriggered(SocketEvents.input, of: socket, for: self)
     }
 
-    func updatePublication(_ line: Publication) {
+    func updatePublication(_ line: PortPublication) {
         self.line = line
         refused = []
     }

@@ -53,7 +53,7 @@ final class BalancedConnections {
     }
 
     func recordRequestTimeout(of request: String, _ reason: String, on connection: StreamID) {
-        guard let id = handles[connection], records.take(at: .current()) else { return }
+        guard let id = handles[connection], records.tryTakeToken(at: .current()) else { return }
         driver.submit(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
     }
 

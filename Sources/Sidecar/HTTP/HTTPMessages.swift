@@ -76,7 +76,7 @@ extension HTTPCommand {
     }
 
     init(_ bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "HTTP command")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "HTTP command")
         switch kind {
         case 1: self = try .grant(fields.integer(0), RequestGrant(CBOR(canonical: fields.bytes(1))))
         case 2:
@@ -121,10 +121,10 @@ extension HTTPReport {
     }
 
     init(_ bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "HTTP report")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "HTTP report")
         let maximum: Int = Limits.requestRuleBytesMaximum
         switch kind {
-        case 1: self = try .started(version: fields.unsigned(0), process: fields.bitPattern(1))
+        case 1: self = try .started(version: fields.unsigned(0), process: fields.int32FromBitPattern(1))
         case 2: self = try .failed(fields.text(0, maximum: maximum))
         case 3:
             let counts = try RequestCounts(

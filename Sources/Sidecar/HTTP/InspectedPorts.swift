@@ -27,7 +27,7 @@ final class InspectedPorts {
         sockets = InspectedSockets(events: driver.socketEvents)
     }
 
-    func attachNetwork(_ network: SidecarNetwork) {
+    func attachNetwork(_ network: SidecarNetworkSetup) {
         do {
             pairs = try LoopbackPairs(
                 sockets: driver.sockets, kind: network.datapath == .veth ? .meshTCP : .workloadTCP)
@@ -62,7 +62,7 @@ final class InspectedPorts {
         switch event {
         case .cut(let number): sockets.abort(.published(number))
         case .connected(let number, let client, let target, let socket, let program):
-            guard let port = driver.core.configuration.httpPort(leadingTo: target) else {
+            guard let port = driver.core.configuration.httpPort(forProgramPort: target) else {
                 return [socket, program].forEach(Socket.abort)
             }
             guard

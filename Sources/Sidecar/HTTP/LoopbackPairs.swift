@@ -28,7 +28,7 @@ final class LoopbackPairs: @unchecked Sendable {
         // Accepted sockets inherit these options. SO_REUSEPORT is off because with `slirp` the program shares this namespace, and
         // must not bind the port.
         Self.prepare(listener)
-        Socket.set(.general(SO_REUSEPORT), to: 0, on: listener)
+        Socket.set(.socketLevel(SO_REUSEPORT), to: 0, on: listener)
         guard Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0050), 0)) == 0,
             Socket.listen(listener, backlog: 128) == 0,
             let endpoint = Socket.localEndpoint(of: listener)
@@ -41,9 +41,9 @@ final class LoopbackPairs: @unchecked Sendable {
     }
 
     private static func prepare(_ socket: Int32) {
-        Socket.resetOnClose(socket)
+        Socket.setResetOnClose(socket)
         Socket.set(.sendBuffer, to: bufferBytes, on: socket)
-        Socket.set(.general(SO_RCVBUF), to: bufferBytes, on: socket)
+        Socket.set(.socketLevel(SO_RCVBUF), to: bufferBytes, on: socket)
     }
 
     /// Returns a new pair of non-blocking sockets that reset on close, or nil if descriptors or ports are exhausted.

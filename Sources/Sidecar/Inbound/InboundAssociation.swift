@@ -10,7 +10,7 @@ import Transport
 
 /// Delivers the datagrams from one port of a peer to a port of the workload, using a socket bound to the peer's address.
 ///
-/// The workload may reply from a different port and continue the exchange there, as TFTP does (RFC 1350 §4). `DeliverySocket`
+/// The workload may reply from a different port and continue the exchange there, as TFTP does (RFC 1350 §4). `LocalUDPDeliverySocket`
 /// supports that.
 ///
 /// Only the response to a datagram shows whether anything is listening. If a datagram to the workload's own address is refused
@@ -26,7 +26,7 @@ final class InboundAssociation: SocketHandler, UDPAssociation {
     private unowned let callerPorts: CallerPorts
     private unowned let owner: any DatagramOwner
 
-    private var socket: DeliverySocket?
+    private var socket: LocalUDPDeliverySocket?
     /// The workload's endpoint that the peer originally addressed.
     private(set) var destination: Endpoint?
     /// This association's key in `callerPorts`.
@@ -80,7 +80,7 @@ final class InboundAssociation: SocketHandler, UDPAssociation {
             close(socket)
             throw SystemError("udp to \(route.destination)", code: code)
         }
-        self.socket = DeliverySocket(socket, isIPv6: kind.isIPv6)
+        self.socket = LocalUDPDeliverySocket(socket, isIPv6: kind.isIPv6)
         guard self.socket != nil, events.watchLevelTriggered(SocketEvents.input, of: socket, for: self) else {
             let failure = SystemError("udp to \(route.destination)")
             closeSocket()
@@ -134,7 +134,7 @@ final class InboundAssociation: SocketHandler, UDPAssociation {
                 forwardReply(ByteBuffer(bytes: room[..<count]), fromPort: port)
             case .refused?: return handleRefusal()
             case .nothing?, nil:
-                if happened & SocketEvents.failed != 0 { socket?.clearErrors() }
+                if happened & SocketEvents.failed != 0 { socket?.drainErrorQueue() }
                 return
             }
         }

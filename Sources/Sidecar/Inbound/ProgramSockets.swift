@@ -36,7 +36,8 @@ final class ProgramSockets {
                     let isLocal = listener.is_loopback != 0
                     // Skip UDP sockets that peers can't reach, such as the sockets with which this sidecar delivers datagrams.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
-                        kind == .tcp || isLocal || listener.listeningScope.isReachable(own: own, twin: twin),
+                        kind == .tcp || isLocal
+                            || listener.listeningScope.isReachable(viaIPv4: own, orIPv6: twin),
                         !isLocal || listener.is_connected == 0
                     else { return nil }
                     return ProgramListener(
@@ -117,7 +118,7 @@ final class ProgramSockets {
         let twin: IPAddress? =
             driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Equivalent(of: $0) }
         return listening.contains {
-            $0.port == place.port && $0.listeningScope.isReachable(own: place.address, twin: twin)
+            $0.port == place.port && $0.listeningScope.isReachable(viaIPv4: place.address, orIPv6: twin)
         }
     }
 
@@ -165,8 +166,8 @@ final class ProgramSockets {
 }
 
 extension mesh_listener {
-    fileprivate var listeningScope: ListeningScope {
-        ListeningScope(endpoint.address, isIPv6Only: is_ipv6_only != 0)
+    fileprivate var listeningScope: ListenerAddress {
+        ListenerAddress(endpoint.address, isIPv6Only: is_ipv6_only != 0)
     }
 
     fileprivate var endpoint: Endpoint {

@@ -74,7 +74,7 @@ final class SelfConnectionRelay {
     private func accept(at endpoint: Endpoint, _ port: UInt16) {
         guard let listener = listeners[endpoint] else { return }
         while let (connection, source) = Socket.accept(from: listener.socket) {
-            Socket.resetOnClose(connection)
+            Socket.setResetOnClose(connection)
             if source?.address == endpoint.address {
                 listener.expected -= 1
             } else if listener.isForProgramOnly {
@@ -95,9 +95,10 @@ final class SelfConnectionRelay {
     private func relayToProgram(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,
-            MeshRange(containing: own.address.v4 ?? 0).isDialableAddress(IPv4Address(number: number))
+            VirtualAddressRange(containing: own.address.v4 ?? 0).isDialableAddress(
+                IPv4Address(number: number))
         {
-            source.address = IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: number))
+            source.address = IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: number))
         }
         let addresses = (port == own.port ? [] : [own.address]) + [IPAddress(v4: 0x7F00_0001)]
         let routes =

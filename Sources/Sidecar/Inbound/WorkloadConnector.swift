@@ -123,7 +123,7 @@ final class WorkloadConnector {
     /// Connects over `route` from `source`. Returns nil if that source endpoint is unavailable.
     private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
         let socket = try sockets.takeSocket(route.kind)
-        Socket.resetOnClose(socket)
+        Socket.setResetOnClose(socket)
         var code = Socket.bind(socket, to: source)
         if code == 0 {
             code = Socket.connect(socket, to: route.destination)

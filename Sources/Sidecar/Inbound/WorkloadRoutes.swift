@@ -59,7 +59,8 @@ struct WorkloadRoutes {
     init(beside port: UInt16, from source: IPAddress) {
         first = [
             .viaWorkloadNamespace(
-                IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.sourceAddress(for: source), 0), to: port
+                IPAddress(v4: 0x7F00_0001),
+                from: Endpoint(StandaloneSidecarMode.loopbackSourceAddress(forVIP: source), 0), to: port
             )
         ]
         rest = {

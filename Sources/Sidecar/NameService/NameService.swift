@@ -13,12 +13,12 @@ import Workloads
 
 /// Receives the workload's DNS queries, passes them to the sidecar core, and sends the core's responses.
 final class NameService {
-    typealias QueryHandler = (QueryID, NameQuestion) -> Void
+    typealias QueryHandler = (DNSQueryID, NameServiceQuery) -> Void
 
     private let loop: any EventLoop
     private let ask: QueryHandler
     private var waiting = PendingDNSQueries<Reply>()
-    private var pairs = PairedQuestions()
+    private var pairs = DualStackQueryDetector()
     private var channels: [any Channel] = []
     /// The loopback endpoints on which this server listens in the workload's own network namespace.
     private(set) var loopbackEndpoints: Set<Endpoint> = []
@@ -71,20 +71,20 @@ final class NameService {
         // For a host program, treat serving the port `any` as using port 53, because a name server's config may not list its port.
         let isTaken =
             configuration.serves.contains {
-                configuration.programPort(of: $0).port == WorkloadResolver.port || $0 == .any && !isImage
+                configuration.programPort(of: $0).port == WorkloadResolvConf.port || $0 == .any && !isImage
             }
-            || configuration.serves.contains { $0.port == WorkloadResolver.port }
-            || configuration.publish.contains { $0.target == WorkloadResolver.port }
-            || configuration.accepts.contains { $0.ports.contains(WorkloadResolver.port) }
+            || configuration.serves.contains { $0.port == WorkloadResolvConf.port }
+            || configuration.publish.contains { $0.target == WorkloadResolvConf.port }
+            || configuration.accepts.contains { $0.ports.contains(WorkloadResolvConf.port) }
         guard !isTaken else { return }
         let addresses =
             isImage
             ? [NameService.dockerAddress]
-            : WorkloadResolver.servers(
+            : WorkloadResolvConf.nameServers(
                 in: FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
             ).filter(\.isLoopback)
         for address in addresses {
-            let endpoint = Endpoint(address, WorkloadResolver.port)
+            let endpoint = Endpoint(address, WorkloadResolvConf.port)
             var kind = SocketKind(location: .workload, use: .datagrams, isIPv6: address.isV6)
             let datagrams = try NameService.bind(kind, endpoint, sockets)
             kind.use = .streams
@@ -163,25 +163,26 @@ final class NameService {
                 return send(DNSQuestion.errorResponse(id: id, code: code), reply)
             }
         }
-        let kind: NameQuestion.Kind =
+        let kind: NameServiceQuery.Kind =
             switch question.kind {
             case .a: .a
             case .aaaa: .aaaa
             case .ptr: .ptr
             case nil: .other
             }
-        let isPaired = reply.clientEndpoint.map { pairs.isPaired(kind, question.name, from: $0) } ?? false
-        let asked = NameQuestion(kind: kind, name: question.name, type: question.type, isPaired: isPaired)
+        let isPaired =
+            reply.clientEndpoint.map { pairs.recordAndCheckPaired(kind, question.name, from: $0) } ?? false
+        let asked = NameServiceQuery(kind: kind, name: question.name, type: question.type, isPaired: isPaired)
         switch waiting.add(asked, of: .init(origin: reply.origin, message: question, reply: reply)) {
         case .new(let query): ask(query, asked)
         case .merged: break
-        case .refused: send(question.answer(code: DNSCode.serverFailure), reply)
+        case .refused: send(question.answer(code: DNSResponseCode.serverFailure), reply)
         }
     }
 
     // MARK: Answers
 
-    func answer(_ query: QueryID, _ answer: NameAnswer) {
+    func answer(_ query: DNSQueryID, _ answer: NameServiceAnswer) {
         finish(query) { question in
             switch answer {
             case .address(let address): question.answer(addresses: [address])
@@ -189,31 +190,31 @@ final class NameService {
             case .aliased(let aliases, let addresses): question.answer(aliases: aliases, addresses: addresses)
             case .pointer(let name): question.answer(pointer: name)
             case .services(let places): question.answer(services: places)
-            case .noData: question.answer(code: DNSCode.noError)
-            case .nameError: question.answer(code: DNSCode.nameError)
+            case .noData: question.answer(code: DNSResponseCode.noError)
+            case .nameError: question.answer(code: DNSResponseCode.nameError)
             case .serverFailure, .relay, .reverse: nil
             }
         }
     }
 
     /// Answers a query with the result from the host's name servers.
-    func answer(_ query: QueryID, _ records: HostResolver.RecordsResult) {
+    func answer(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
         finish(query) { question in
             switch records {
             case .hostName(let name): question.answer(pointer: name)
-            case .response(let response): question.answer(relaying: response)
-            case .noData: question.answer(code: DNSCode.noError)
-            case .noSuchName: question.answer(code: DNSCode.nameError)
+            case .response(let response): question.relayedResponse(from: response)
+            case .noData: question.answer(code: DNSResponseCode.noError)
+            case .noSuchName: question.answer(code: DNSResponseCode.nameError)
             case .failure: nil
             }
         }
     }
 
     /// Responds to every client that is waiting for `query`. `response` builds each client's message, and returns nil for SERVFAIL.
-    private func finish(_ query: QueryID, response: (DNSQuestion) -> [UInt8]?) {
+    private func finish(_ query: DNSQueryID, response: (DNSQuestion) -> [UInt8]?) {
         for asker in waiting.complete(query) {
             let message: [UInt8] =
-                response(asker.message) ?? asker.message.answer(code: DNSCode.serverFailure)
+                response(asker.message) ?? asker.message.answer(code: DNSResponseCode.serverFailure)
             switch asker.reply {
             case .datagram, .frames: send(asker.message.truncatedToFit(message), asker.reply)
             case .stream: send(message, asker.reply)

@@ -19,20 +19,20 @@ struct PendingDNSQueries<Reply> {
 
     enum Admission: Equatable {
         /// No identical query is pending, so this one must be resolved.
-        case new(QueryID)
+        case new(DNSQueryID)
         case merged
         /// The limit on pending queries has been reached.
         case refused
     }
 
-    private var ids: [NameQuestion: QueryID] = [:]
-    private var entries: [QueryID: (question: NameQuestion, askers: [WaitingClient])] = [:]
+    private var ids: [NameServiceQuery: DNSQueryID] = [:]
+    private var entries: [DNSQueryID: (question: NameServiceQuery, askers: [WaitingClient])] = [:]
     private var lastNumber: UInt64 = 0
     private(set) var askerCount: Int = 0
     /// The number of waiting clients that were refused or evicted because of a limit.
     private(set) var droppedCount: UInt64 = 0
 
-    mutating func add(_ question: NameQuestion, of asker: WaitingClient) -> Admission {
+    mutating func add(_ question: NameServiceQuery, of asker: WaitingClient) -> Admission {
         if askerCount >= Limits.nameAskersMaximum { evictOldestClients() }
         if let id = ids[question] {
             if !isRetransmission(asker, among: entries[id]?.askers ?? []) {
@@ -46,7 +46,7 @@ struct PendingDNSQueries<Reply> {
             return .refused
         }
         lastNumber += 1
-        let id = QueryID(number: lastNumber)
+        let id = DNSQueryID(number: lastNumber)
         ids[question] = id
         entries[id] = (question, [asker])
         askerCount += 1
@@ -54,7 +54,7 @@ struct PendingDNSQueries<Reply> {
     }
 
     /// Removes a pending query, and returns the clients that are waiting for its answer.
-    mutating func complete(_ id: QueryID) -> [WaitingClient] {
+    mutating func complete(_ id: DNSQueryID) -> [WaitingClient] {
         guard let (question, askers) = entries.removeValue(forKey: id) else { return [] }
         ids[question] = nil
         askerCount -= askers.count

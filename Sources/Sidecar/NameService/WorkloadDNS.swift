@@ -50,7 +50,7 @@ final class WorkloadDNS {
         }
     }
 
-    func reply(_ query: QueryID, _ answer: NameAnswer) {
+    func reply(_ query: DNSQueryID, _ answer: NameServiceAnswer) {
         switch answer {
         case .relay(let name, let type):
             resolver.records(of: name, type: type) { [unowned self] in finish(query, $0) }
@@ -62,7 +62,7 @@ final class WorkloadDNS {
         }
     }
 
-    private func finish(_ query: QueryID, _ records: HostResolver.RecordsResult) {
+    private func finish(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
         server.answer(query, records)
         driver.recordActivity()
     }

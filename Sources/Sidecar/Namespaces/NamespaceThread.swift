@@ -48,7 +48,7 @@ enum NamespaceEvent: Sendable {
     case clockStepped
     /// From now on, the kernel's refusals of the workload's connections are reported with `dialsRefused`.
     case seesRefusedDials
-    case dialsRefused([RefusedDial])
+    case dialsRefused([RefusedConnection])
     /// The workload's connection attempts and datagrams that found no listener. The kernel holds each until the sidecar sends
     /// `SidecarMessage.goOn`.
     case dialsHeld([HeldPacket])
@@ -59,7 +59,7 @@ enum NamespaceEvent: Sendable {
 
 final class NamespaceThread: Sendable {
     private let launcher: Int32
-    private let range: MeshRange
+    private let range: VirtualAddressRange
     private let stock = SocketPool()
     private let report: @Sendable (NamespaceEvent) -> Void
 
@@ -68,8 +68,10 @@ final class NamespaceThread: Sendable {
     /// - Parameters:
     ///   - launcher: the SEQPACKET socket to the launcher.
     ///   - report: called with each event, on the new thread.
-    init(launcher: Int32, range: MeshRange = .original, report: @escaping @Sendable (NamespaceEvent) -> Void)
-    {
+    init(
+        launcher: Int32, range: VirtualAddressRange = .original,
+        report: @escaping @Sendable (NamespaceEvent) -> Void
+    ) {
         self.launcher = launcher
         self.range = range
         self.report = report
@@ -186,7 +188,7 @@ final class NamespaceThread: Sendable {
     /// - Parameter refusals: set to the socket of `RefusalReader`, which must exist before the program starts.
     /// - Returns: the namespace that this thread is now in.
     private func enterNamespaces(
-        _ descriptors: [Int32], _ network: SidecarNetwork, _ refusals: inout Int32
+        _ descriptors: [Int32], _ network: SidecarNetworkSetup, _ refusals: inout Int32
     ) throws(SystemError) -> SocketKind.Location {
         let hasMesh = network.datapath == .veth
         guard descriptors.count == 1 + (hasMesh ? 1 : 0) + (network.hasTAP ? 1 : 0) else {
@@ -249,7 +251,7 @@ private enum SocketMaker {
             Socket.set(.reuseAddress, on: descriptor)
             // Allow port reuse, because an inbound connection's source port may also have a listener here, if the peer serves
             // that port.
-            if kind.use == .streams { Socket.set(.general(SO_REUSEPORT), on: descriptor) }
+            if kind.use == .streams { Socket.set(.socketLevel(SO_REUSEPORT), on: descriptor) }
             Socket.set(.bindAddressNoPort, on: descriptor)
             Socket.set(.urgentInline, on: descriptor)
         case .datagrams, .errors, .diagnosis, .packets: break

@@ -18,16 +18,16 @@ extension SystemCalls {
             "prctl", SYS_prctl, .is(0, 47), .is(1, 4), only: "PR_CAP_AMBIENT_CLEAR_ALL",
             because: "giving capabilities up"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET), .type(SOCK_RAW), .is(2, Int32(IPPROTO_ICMP)),
+            "socket", SYS_socket, .is(0, AF_INET), .socketType(SOCK_RAW), .is(2, Int32(IPPROTO_ICMP)),
             only: "raw ICMP", because: "port unreachable, which a peer's workload said"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_INET6), .type(SOCK_RAW), .is(2, Int32(IPPROTO_ICMPV6)),
+            "socket", SYS_socket, .is(0, AF_INET6), .socketType(SOCK_RAW), .is(2, Int32(IPPROTO_ICMPV6)),
             only: "raw ICMPv6", because: "port unreachable, which a peer's workload said"),
         SystemCall(
             "socket", SYS_socket, .is(0, AF_NETLINK), .is(2, 4), only: "NETLINK_SOCK_DIAG",
             because: "where the workload listens, for a config that doesn't say"),
         SystemCall(
-            "socket", SYS_socket, .is(0, AF_PACKET), .type(SOCK_DGRAM), .is(2, 0), only: "packets",
+            "socket", SYS_socket, .is(0, AF_PACKET), .socketType(SOCK_DGRAM), .is(2, 0), only: "packets",
             because: "connections that the kernel refused the workload, for its records"),
     ]
 }

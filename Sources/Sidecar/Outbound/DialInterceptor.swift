@@ -70,7 +70,7 @@ final class DialInterceptor {
     ///
     /// - Parameter release: called when the query is over, or immediately at the limit or during shutdown. The closure must check
     ///   whether a listener now exists.
-    func hold(_ dial: RefusedDial, release: @escaping () -> Void) {
+    func hold(_ dial: RefusedConnection, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
         let id = HeldDialID(number: lastHeldDial)
@@ -83,7 +83,7 @@ final class DialInterceptor {
     /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
     func handleQueuedDials(_ dials: [HeldPacket]) {
         for packet in dials {
-            guard let dial = RefusedDial(sent: packet.bytes) else {
+            guard let dial = RefusedConnection(sent: packet.bytes) else {
                 driver.launcher.send(.goOn(packet.number))
                 continue
             }
@@ -96,10 +96,10 @@ final class DialInterceptor {
     func filter(_ packets: [HeldPacket]) {
         for packet in packets {
             var passes = true
-            if let sent = SentPacket(packet.bytes), sent.isICMP {
+            if let sent = OutgoingIPHeader(packet.bytes), sent.isICMP {
                 passes = driver.core.allowsPing(to: sent.destination)
                 driver.submit(.pinged(sent.destination))
-            } else if let dial = RefusedDial(sent: packet.bytes) {
+            } else if let dial = RefusedConnection(sent: packet.bytes) {
                 if dial.flowProtocol == .udp {
                     driver.submit(.dialRefused(dial))
                 } else {
@@ -112,7 +112,7 @@ final class DialInterceptor {
 
     /// Handles connection attempts that the kernel has refused. If the kernel can't queue them, the callee is still queried so
     /// that a retry can succeed.
-    func handleRefusedDials(_ dials: [RefusedDial]) {
+    func handleRefusedDials(_ dials: [RefusedConnection]) {
         for dial in dials {
             driver.submit(.dialRefused(dial))
             if !kernelHoldsDials { hold(dial) {} }

@@ -9,7 +9,7 @@ import Workloads
 /// A thread-safe table of the substitute addresses that represent outside clients, shared by the port proxy's thread and the
 /// event loop.
 final class SharedSubstituteAddresses: Sendable {
-    private let table = Mutex(SubstituteAddresses())
+    private let table = Mutex(SubstituteClientAddresses())
     /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.
     fileprivate let hasRoutesOfIPv6 = Atomic(false)
 
@@ -17,7 +17,7 @@ final class SharedSubstituteAddresses: Sendable {
         hasRoutesOfIPv6.store(launcherLevel >= LaunchProtocolLevel.substitutingIPv6, ordering: .relaxed)
     }
 
-    func address(for client: IPAddress) -> IPAddress { table.withLock { $0.address(for: client) } }
+    func address(for client: IPAddress) -> IPAddress { table.withLock { $0.assignAddress(for: client) } }
 
     var all: [(address: IPAddress, client: IPAddress)] { table.withLock { $0.all } }
 }
@@ -33,8 +33,8 @@ struct ClientSources {
     func keepsRealAddress(_ client: Endpoint) -> Bool {
         // Exclude addresses in the mesh's virtual IP ranges, which the workload would mistake for a peer's.
         isVeth && client.address.isIPv4 && !client.address.isLoopbackOrUnspecified
-            && ![MeshRange.original, MeshRange(containing: own?.v4 ?? 0)].contains(
-                MeshRange(containing: client.address.v4 ?? 0))
+            && ![VirtualAddressRange.original, VirtualAddressRange(containing: own?.v4 ?? 0)].contains(
+                VirtualAddressRange(containing: client.address.v4 ?? 0))
     }
 
     /// Returns the addresses with which to deliver `client` over `route`, or nil if that route isn't available for it.
@@ -65,7 +65,8 @@ struct ClientSources {
         guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
             return .viaWorkloadNamespace(address, from: Endpoint(address, 0), to: port)
         }
-        let source: IPAddress = SubstituteAddresses.v6(of: substitutes.address(for: client.address))
+        let source: IPAddress = SubstituteClientAddresses.ipv6Equivalent(
+            of: substitutes.address(for: client.address))
         return .viaWorkloadNamespace(address, from: Endpoint(source, client.port), to: port)
     }
 }

@@ -21,7 +21,7 @@ extension PortProxy {
                 }
                 return
             }
-            Socket.resetOnClose(socket)
+            Socket.setResetOnClose(socket)
             guard let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
                 Socket.abort(socket)
                 continue
@@ -43,8 +43,8 @@ extension PortProxy {
 
     private func hasRoom(_ index: Int) -> Bool {
         let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
-        return PortConnectionQuota(maximum: connectionsMaximum).hasRoom(
-            own: listeners[index].load.count, all: all)
+        return PortConnectionQuota(maximum: connectionsMaximum).canAcceptClient(
+            portClientCount: listeners[index].load.count, clientCountsPerPort: all)
     }
 
     /// Pauses accepting on a full listener. New clients wait in the listen backlog until some connections have closed.
@@ -101,7 +101,7 @@ extension PortProxy {
     }
 
     /// Passes a connection to the event loop, because its port forwards to another workload. The event loop handles it as a flow.
-    private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: Publication) {
+    private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: PortPublication) {
         let socket = connection.pointee.client
         if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
         arrivals.append(
@@ -117,7 +117,7 @@ extension PortProxy {
     private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
         guard let kind = publication(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
-        return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
+        return ProxyProtocol.encodeHeader(kind, from: connection.pointee.source, to: server)
     }
 
     /// Reads the PROXY protocol header of a client that is itself a proxy.
@@ -126,7 +126,7 @@ extension PortProxy {
             connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
         )
         if count < 0, errno == EAGAIN { return }
-        switch count > 0 ? ProxyProtocol.read(Array(scratch[..<count])) : .none {
+        switch count > 0 ? ProxyProtocol.parseHeader(Array(scratch[..<count])) : .none {
         case .incomplete: return
         case .header(let header):
             _ = recv(connection.pointee.client, scratch.baseAddress!, header.byteCount, 0)
@@ -169,7 +169,7 @@ extension PortProxy {
             close(socket)
             return EMFILE
         }
-        Socket.resetOnClose(socket)
+        Socket.setResetOnClose(socket)
         var code = Socket.bind(socket, to: way.source)
         if code == EADDRINUSE { code = Socket.bind(socket, to: Endpoint(way.source.address, 0)) }
         if code == 0 {
@@ -185,7 +185,7 @@ extension PortProxy {
         return code
     }
 
-    func publication(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Publication? {
+    func publication(of connection: UnsafeMutablePointer<PortProxyConnection>) -> PortPublication? {
         listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
     }
 

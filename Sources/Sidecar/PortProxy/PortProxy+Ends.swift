@@ -17,7 +17,7 @@ extension PortProxy {
             return true
         }
         // Disable the reset, so that closing the socket sends a FIN.
-        Socket.resetOnClose(sink, false)
+        Socket.setResetOnClose(sink, false)
         end(connection, .finished, isReset: false)
         return false
     }
@@ -75,7 +75,7 @@ extension PortProxy {
                 connection.pointee[unsent: reset.isToClient].append(
                     UnsafeRawBufferPointer(rebasing: scratch[..<count]))
                 connection.pointee.count(count, isFromClient: !reset.isToClient)
-            } else if count == 0, Socket.isEndClean(after: reset.error) {
+            } else if count == 0, Socket.isEOFCleanClose(afterError: reset.error) {
                 shutdown(sink, Int32(SHUT_WR))
             }
         }

@@ -86,7 +86,7 @@ final class PortConnectionCount: Sendable {
 struct PortProxyArrival: Sendable {
     let socket: Int32
     let client: Endpoint
-    let line: Publication
+    let line: PortPublication
     /// The PROXY protocol header to send first, or an empty array.
     let header: [UInt8]
     let load: PortConnectionCount

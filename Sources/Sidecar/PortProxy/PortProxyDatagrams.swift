@@ -25,7 +25,7 @@ final class PortProxyDatagrams {
         /// The client's address, and the host address from which replies are sent.
         var ends: mesh_datagram_ends
         /// The socket and destination of the current route, or nil if the route was refused or couldn't be opened.
-        var delivery: (socket: DeliverySocket, destination: Endpoint)?
+        var delivery: (socket: LocalUDPDeliverySocket, destination: Endpoint)?
         var route = PortProxyRoute.standIn
         /// Whether the program has replied over the current route.
         var isAnswered = false
@@ -50,7 +50,7 @@ final class PortProxyDatagrams {
     private var bySocket: [Int32: Association] = [:]
     private var nextSweep = MonotonicTime(nanoseconds: 0)
     private var refused: Set<IPAddress> = []
-    private var eviction = AssociationEviction()
+    private var eviction = UDPAssociationEvictor()
 
     init(_ portProxy: PortProxy) { self.portProxy = portProxy }
 
@@ -90,7 +90,7 @@ final class PortProxyDatagrams {
             if association.delivery == nil { open(association) }
             if let (socket, destination) = association.delivery,
                 socket.send(UnsafeRawBufferPointer(start: bytes, count: count), to: destination),
-                association.isAnswered || !socket.takeRefusal()
+                association.isAnswered || !socket.takeConnectionRefusedError()
             {
                 return
             }
@@ -131,7 +131,7 @@ final class PortProxyDatagrams {
             case .datagram: continue
             case .refused: return advanceRoute(association)
             case .nothing:
-                if hasError { socket.clearErrors() }
+                if hasError { socket.drainErrorQueue() }
                 return
             }
         }
@@ -170,8 +170,8 @@ final class PortProxyDatagrams {
 
     private func makeRoom() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
-        for association in eviction.selectVictims(
-            among: associations.values.map { ($0, $0.lastUse) }, at: .current())
+        for association in eviction.selectIdleAssociations(
+            from: associations.values.map { ($0, $0.lastUse) }, at: .current())
         {
             end(association, .idle)
         }
@@ -202,7 +202,7 @@ final class PortProxyDatagrams {
         if Socket.bind(descriptor, to: way.datagramSource) != 0 {
             _ = Socket.bind(descriptor, to: Endpoint(way.source.address, 0))
         }
-        guard let socket = DeliverySocket(descriptor, isIPv6: kind.isIPv6) else { return }
+        guard let socket = LocalUDPDeliverySocket(descriptor, isIPv6: kind.isIPv6) else { return }
         association.delivery = (socket, way.destination)
         bySocket[descriptor] = association
         _ = mesh_epoll_want(portProxy.epoll, descriptor, UInt32(MESH_READY_IN), 0)

@@ -21,7 +21,8 @@ final class FlowRecorder {
     private let onPressure: NIOLoopBoundBox<((Bool) -> Void)?>
 
     init(
-        _ configuration: WorkloadConfiguration, launch: SidecarStart, paths: MeshPaths, loop: any EventLoop,
+        _ configuration: WorkloadConfiguration, launch: SidecarStartParameters, paths: MeshPaths,
+        loop: any EventLoop,
         logger: Logger
     ) {
         workload = configuration.workload

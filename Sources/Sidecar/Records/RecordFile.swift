@@ -46,7 +46,7 @@ struct RecordFile {
     ///
     /// - Parameter isLast: whether the sidecar is exiting. The final signature then says so.
     mutating func write(
-        _ records: [FlowRecord], gap: RecordGap? = nil, removals: [RecordRemoval] = [],
+        _ records: [FlowRecord], gap: RecordGap? = nil, removals: [RecordRemovalSummary] = [],
         signer: inout RecordSigner, isLast: Bool = false, at now: Now
     ) -> Outcome {
         var outcome = Outcome()
@@ -68,7 +68,7 @@ struct RecordFile {
 
     /// Writes as many records as fit in the current file, with a single system call.
     private mutating func writeBatch(
-        _ records: ArraySlice<FlowRecord>, _ gap: RecordGap?, _ removals: [RecordRemoval],
+        _ records: ArraySlice<FlowRecord>, _ gap: RecordGap?, _ removals: [RecordRemovalSummary],
         _ signer: inout RecordSigner, isLast: Bool, at now: Now, _ outcome: inout Outcome
     ) throws(SystemError) {
         var lines = RecordLines(

@@ -46,7 +46,7 @@ struct RecordLines {
     }
 
     /// Adds a line stating that the records of exited instances were deleted.
-    mutating func add(_ removal: RecordRemoval) {
+    mutating func add(_ removal: RecordRemovalSummary) {
         signIfDue()
         let time = now.wall
         addLine { line in

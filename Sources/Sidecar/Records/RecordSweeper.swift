@@ -1,4 +1,4 @@
-// Deletes the flow records of exited instances that exceed the retention limits (`RecordSweep`).
+// Deletes the flow records of exited instances that exceed the retention limits (`RecordRetentionPlanner`).
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
 //                               /kept               the retention limit, if the workload's config sets one
@@ -39,7 +39,7 @@ struct RecordSweeper {
     ///
     /// - Parameter isUrgent: whether to sweep regardless of the interval, because this instance's file has been rotated.
     /// - Returns: a summary of the deleted records.
-    mutating func sweep(isUrgent: Bool, at now: Now) -> [RecordRemoval] {
+    mutating func sweep(isUrgent: Bool, at now: Now) -> [RecordRemovalSummary] {
         if let last, !isUrgent, now.monotonic < last + RecordSweeper.pause { return [] }
         if last == nil {
             saveRetentionLimit()
@@ -58,18 +58,20 @@ struct RecordSweeper {
                 RecordSweeper.list("\(root)/\(space)").map { "\(space)/\($0)" }
             }
         }
-        var sweep = RecordSweep()
-        var files: [RecordSweep.InstanceRecords: [String]] = [:]
+        var sweep = RecordRetentionPlanner()
+        var files: [RecordRetentionPlanner.InstanceRecords: [String]] = [:]
         for place in places {
             sweep.bounds[place] = retentionLimit(of: place)
             for (series, names) in series(of: place) { files[series] = names }
         }
-        let over = sweep.seriesToRemove(Array(files.keys), at: seconds).filter { remove($0, files[$0] ?? []) }
+        let over = sweep.recordsToRemove(Array(files.keys), at: seconds).filter {
+            remove($0, files[$0] ?? [])
+        }
         for place in Set(over.map(\.workload)).subtracting(["\(workload)"]) {
             if RecordSweeper.list("\(root)/\(place)") == ["kept"] { unlink("\(root)/\(place)/kept") }
             if rmdir("\(root)/\(place)") == 0 { unlink(paths.accessRulesFile(place)) }
         }
-        return RecordRemoval.all(of: over)
+        return RecordRemovalSummary.summarize(over)
     }
 
     private static let pause = MonotonicTime.Duration.seconds(3600)
@@ -100,14 +102,14 @@ struct RecordSweeper {
         else {
             return nil
         }
-        return try? ConfigurationGrammar.recordRetention(String(decoding: bytes, as: UTF8.self))
+        return try? ConfigurationGrammar.parseRecordRetention(String(decoding: bytes, as: UTF8.self))
     }
 
     // MARK: Files
 
     /// Returns the record files of each instance of a workload, newest first.
-    private func series(of location: String) -> [RecordSweep.InstanceRecords: [String]] {
-        var found: [String: (series: RecordSweep.InstanceRecords, files: [String])] = [:]
+    private func series(of location: String) -> [RecordRetentionPlanner.InstanceRecords: [String]] {
+        var found: [String: (series: RecordRetentionPlanner.InstanceRecords, files: [String])] = [:]
         for name in RecordSweeper.list("\(root)/\(location)").sorted(by: RecordSweeper.isNewer) {
             guard let dot = name.firstIndex(of: "."), name[dot...].hasPrefix(".jsonl"),
                 let status = RecordSweeper.status("\(root)/\(location)/\(name)")
@@ -116,7 +118,7 @@ struct RecordSweeper {
             var entry =
                 found[instance]
                 ?? (
-                    RecordSweep.InstanceRecords(
+                    RecordRetentionPlanner.InstanceRecords(
                         workload: location, instance: instance, bytes: 0, modified: 0,
                         isRunning: instance == self.instance
                             || access("\(paths.instancesDirectory)/\(instance.prefix(16))", F_OK) == 0), []
@@ -136,7 +138,7 @@ struct RecordSweeper {
 
     /// Deletes an instance's record files unless they are locked, and returns whether all are gone. The newest is deleted first,
     /// so that after a failure the remaining files still start at the beginning of the hash chain.
-    private func remove(_ series: RecordSweep.InstanceRecords, _ names: [String]) -> Bool {
+    private func remove(_ series: RecordRetentionPlanner.InstanceRecords, _ names: [String]) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
         defer { if file >= 0 { close(file) } }
@@ -150,6 +152,6 @@ struct RecordSweeper {
     }
 
     private static func list(_ path: String) -> [String] {
-        FileBytes.names(in: path).filter { $0 != ".swept" }
+        FileBytes.entryNames(inDirectory: path).filter { $0 != ".swept" }
     }
 }

@@ -143,7 +143,7 @@ final class RecordWriter: @unchecked Sendable {
     private func run() {
         var file = RecordFile(path: path, fileBytes: fileBytes)
         var sweeper = self.sweeper
-        var removals: [RecordRemoval] = []
+        var removals: [RecordRemovalSummary] = []
         var hasRotated = false
         var batch: [FlowRecord] = []
         var gap: RecordGap?

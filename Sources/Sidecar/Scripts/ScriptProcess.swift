@@ -9,7 +9,7 @@ import Transport
 import Workloads
 
 enum ScriptProcess {
-    private static let channel = ScriptLaunch.channelDescriptor
+    private static let channel = ScriptProcessInterface.channelDescriptor
 
     /// Runs scripts until the state store closes the channel. Loads the Lua libraries and enters the sandbox before reading any input.
     ///
@@ -49,7 +49,9 @@ enum ScriptProcess {
 extension Confinement {
     package static let scriptsCalls = SystemCalls.scripts
 
-    package static func enterAsScripts() -> [SystemError] { enter(keeping: 0, scriptsCalls) }
+    package static func enterAsScripts() -> [SystemError] {
+        confineProcess(keepingCapabilities: 0, allowing: scriptsCalls)
+    }
 }
 
 extension SystemCalls {
@@ -59,12 +61,12 @@ extension SystemCalls {
         SystemCall("write", SYS_write, because: "the channel to the state, the log"),
         SystemCall("writev", SYS_writev, because: "what libc says when it aborts"),
         SystemCall("brk", SYS_brk, because: "malloc's heap"),
-        SystemCall("mmap", SYS_mmap, .lacks(2, PROT_EXEC), only: "not executable", because: "malloc"),
+        SystemCall("mmap", SYS_mmap, .hasNoBits(2, PROT_EXEC), only: "not executable", because: "malloc"),
         SystemCall("munmap", SYS_munmap, because: "malloc"),
         SystemCall("mremap", SYS_mremap, because: "realloc"),
         SystemCall("madvise", SYS_madvise, because: "malloc gives memory back"),
         SystemCall(
-            "mprotect", SYS_mprotect, .lacks(2, PROT_EXEC), only: "not executable", because: "malloc"),
+            "mprotect", SYS_mprotect, .hasNoBits(2, PROT_EXEC), only: "not executable", because: "malloc"),
         SystemCall("futex", SYS_futex, because: "locks"),
         SystemCall("getrandom", SYS_getrandom, because: "malloc's and Swift's hash seeds"),
         SystemCall("getpid", SYS_getpid, because: "abort raises its own signal"),

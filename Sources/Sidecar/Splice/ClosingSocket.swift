@@ -128,7 +128,7 @@ final class ClosingSocket {
     private func close() {
         if remainder.isReset {
             stack?.resetAfterData()
-            Socket.resetOnClose(socket)
+            Socket.setResetOnClose(socket)
         }
         Glibc.close(socket)
         socket = -1

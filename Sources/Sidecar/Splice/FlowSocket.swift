@@ -167,7 +167,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             case .nothing:
                 hasInput = false
                 readsUntilEmpty = false
-            case .end: handleInputEnd(isClean: Socket.isEndClean(after: writeError))
+            case .end: handleInputEnd(isClean: Socket.isEOFCleanClose(afterError: writeError))
             case .failure: handleInputEnd(isClean: false)
             }
         }
@@ -307,7 +307,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func endOutputIfDue() {
         guard peerEnded, !isOutputShut, !isOver else { return }
         isOutputShut = true
-        if let stack { stack.finish() } else { Socket.resetOnClose(socket, false) }
+        if let stack { stack.finish() } else { Socket.setResetOnClose(socket, false) }
         // Skip the shutdown if the workload has also finished, because the close that follows sends the FIN.
         if !isInputOver { shutdown(socket, Int32(SHUT_WR)) }
         endIfFinished()

@@ -37,7 +37,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
         self.stream = stream
         // Clear reset-on-close if the peer runs an earlier release. Such a peer would take the option to mean that this sidecar
         // wants a reset, and would never clear it.
-        if !link.finishesStreams { Socket.resetOnClose(socket, false) }
+        if !link.finishesStreams { Socket.setResetOnClose(socket, false) }
     }
 
     func cut(_ reason: CloseReason) {

@@ -41,7 +41,7 @@ final class SocketRelay {
 
         /// Whether a FIN follows the socket's last bytes.
         fileprivate var hasShutDown: Bool {
-            let events = Poll.events(of: Poll.Source(descriptor, events: Int32(SocketEvents.ended)))
+            let events = Poll.pendingEvents(of: Poll.Source(descriptor, events: Int32(SocketEvents.ended)))
             return events != 0 && events & POLLERR == 0
         }
 
@@ -147,7 +147,7 @@ final class SocketRelay {
         from.hasEnded = true
         // The callee's socket isn't shared with another process, so the close that follows is enough to send its FIN.
         if to.hasEnded, to === callee {
-            Socket.resetOnClose(to.descriptor, false)
+            Socket.setResetOnClose(to.descriptor, false)
         } else {
             Socket.shutDownWriting(to.descriptor)
         }
@@ -205,7 +205,7 @@ final class SocketRelay {
                 events.removeHandler(side.descriptor)
             }
             side.isWatched = false
-            if isReset || !other(than: side).hasEnded { Socket.resetOnClose(side.descriptor) }
+            if isReset || !other(than: side).hasEnded { Socket.setResetOnClose(side.descriptor) }
             Glibc.close(side.descriptor)
             side.descriptor = -1
         }

@@ -84,7 +84,7 @@ final class BusyScriptHandler {
     }
 
     private func replyBusy(_ socket: Int32) {
-        guard Poll.events(of: .output(socket)) == POLLOUT else { return }
+        guard Poll.pendingEvents(of: .output(socket)) == POLLOUT else { return }
         var input = [UInt8](repeating: 0, count: StateLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
         let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.rejectableRequests)

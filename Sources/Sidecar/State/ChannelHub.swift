@@ -61,7 +61,7 @@ final class ChannelHub: TurnHandler {
         let configuration = driver.core.configuration
         let end = SubscriberStream(
             id, peer,
-            ChannelSender(permitted: configuration.channels(of: configuration.publishes, for: peer)),
+            ChannelSender(permitted: configuration.channelPatterns(of: configuration.publishes, for: peer)),
             hub: self)
         guard let stream = link.openStream(open, permit: permit, end: end) else {
             return driver.submit(.flowEnded(id, .limit))
@@ -93,7 +93,7 @@ final class ChannelHub: TurnHandler {
         let configuration = driver.core.configuration
         let end = PublisherStream(
             id, peer,
-            ChannelReceiver(wanted: configuration.channels(of: configuration.subscribes, for: peer)),
+            ChannelReceiver(wanted: configuration.channelPatterns(of: configuration.subscribes, for: peer)),
             hub: self)
         publishers[id] = end
         driver.submit(.delivered(id))
@@ -117,10 +117,10 @@ final class ChannelHub: TurnHandler {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
             stream.sender.setPermittedPatterns(
-                configuration.channels(of: configuration.publishes, for: stream.peer))
+                configuration.channelPatterns(of: configuration.publishes, for: stream.peer))
         }
         for stream in publishers.values {
-            let wanted = configuration.channels(of: configuration.subscribes, for: stream.peer)
+            let wanted = configuration.channelPatterns(of: configuration.subscribes, for: stream.peer)
             if stream.receiver.setSubscribedPatterns(wanted) { stream.sendSubscriptions() }
         }
     }

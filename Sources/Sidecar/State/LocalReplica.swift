@@ -72,8 +72,8 @@ final class LocalReplica {
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
-            let eventual = StateGroup(ReplicaGroup.eventual(of: driver.workload, in: domain)),
-            let strong = StateGroup(ReplicaGroup.strong(of: driver.workload, in: domain))
+            let eventual = StateGroup(ReplicaGroupID.eventual(of: driver.workload, in: domain)),
+            let strong = StateGroup(ReplicaGroupID.strong(of: driver.workload, in: domain))
         else { return }
         let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
         state.begin(
@@ -179,7 +179,7 @@ final class LocalReplica {
         guard let network = driver.network, let state, driver.core.configuration.consistency != .witness
         else { return }
         if network.datapath == .slirp {
-            return driver.tap.listen(driver.range.stateEndpoint.address, MeshRange.statePort)
+            return driver.tap.listen(driver.range.stateEndpoint.address, VirtualAddressRange.statePort)
         }
         do {
             let socket = try driver.dials.meshListeners.open(driver.range.stateEndpoint)

@@ -16,7 +16,7 @@ struct StateSettings: Equatable, Sendable {
     var group: StateGroup
     /// The group ID that the files would have if they had been written in the other consistency mode (eventual or strong).
     var otherGroup: StateGroup
-    var configuration: WorkloadConfiguration.State
+    var configuration: WorkloadConfiguration.StateStoreSettings
     /// The address to which clients connect.
     var address: String
     var isStrong: Bool
@@ -191,10 +191,11 @@ extension StateSettings {
 
     fileprivate init(_ fields: [[UInt8]]) throws(ChildChannel.MalformedFrameError) {
         let words: [String] = fields.map(sanitizedText)
-        var configuration = WorkloadConfiguration.State()
-        configuration.fsync = try unwrapOrThrow(WorkloadConfiguration.State.Fsync(rawValue: words[3]))
+        var configuration = WorkloadConfiguration.StateStoreSettings()
+        configuration.fsync = try unwrapOrThrow(
+            WorkloadConfiguration.StateStoreSettings.DiskFlushPolicy(rawValue: words[3]))
         configuration.conditional = try unwrapOrThrow(
-            WorkloadConfiguration.State.ConditionalCommandPolicy(rawValue: words[4]))
+            WorkloadConfiguration.StateStoreSettings.ConditionalCommandPolicy(rawValue: words[4]))
         configuration.memory = try number(fields[5])
         configuration.replicas = try number(fields[6])
         self.init(

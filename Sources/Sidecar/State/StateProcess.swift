@@ -28,9 +28,10 @@ enum StateProcess {
         mesh_tune_allocator()
         let descriptors = Sidecar.raiseDescriptorLimit()
         Sidecar.growDescriptorTable()
-        let reporter = StateReporter(ChildChannel(descriptor: StateLaunch.channelDescriptor))
+        let reporter = StateReporter(ChildChannel(descriptor: StateProcessInterface.channelDescriptor))
         var step: UnsafePointer<CChar>?
-        let root = mesh_sandbox_in_directory(UInt32(descriptors), StateLaunch.directoryDescriptor, &step)
+        let root = mesh_sandbox_in_directory(
+            UInt32(descriptors), StateProcessInterface.directoryDescriptor, &step)
         guard root >= 0 else {
             let failure = SystemError("can't \(step.map { String(cString: $0) } ?? "enter the sandbox")")
             reporter.send(.failed("cannot sandbox the state process: \(failure)"))
@@ -38,7 +39,7 @@ enum StateProcess {
         }
         let failures = Confinement.enterAsState()
         serve(
-            reporter, directory: [root, StateLaunch.lockDescriptor], descriptors: descriptors,
+            reporter, directory: [root, StateProcessInterface.lockDescriptor], descriptors: descriptors,
             failures: failures
         ) { _exit(0) }
         _exit(0)

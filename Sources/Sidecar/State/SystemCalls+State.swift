@@ -9,7 +9,9 @@ extension Confinement {
     package static let stateCalls =
         SystemCalls.bareRuntime + SystemCalls.stateClients + SystemCalls.stateFiles
 
-    package static func enterAsState() -> [SystemError] { enter(keeping: 0, stateCalls) }
+    package static func enterAsState() -> [SystemError] {
+        confineProcess(keepingCapabilities: 0, allowing: stateCalls)
+    }
 }
 
 extension SystemCalls {
@@ -37,7 +39,7 @@ extension SystemCalls {
             SystemCall("recvmsg", SYS_recvmsg, because: "the channel to the sidecar"),
             SystemCall("close", SYS_close, because: "descriptors"),
             SystemCall(
-                "socketpair", SYS_socketpair, .is(0, AF_UNIX), .type(SOCK_STREAM), only: "unix streams",
+                "socketpair", SYS_socketpair, .is(0, AF_UNIX), .socketType(SOCK_STREAM), only: "unix streams",
                 because: "the channel to scripts"),
             SystemCall(
                 "fcntl", SYS_fcntl, .is(1, F_DUPFD_CLOEXEC), only: "F_DUPFD_CLOEXEC",

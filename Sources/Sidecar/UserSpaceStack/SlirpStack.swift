@@ -37,17 +37,18 @@ final class SlirpStack {
     }
 
     /// Returns nil if libslirp rejects the settings, which would be a programming error.
-    init?(_ library: SlirpLibrary, range: MeshRange, poll: PollMirror, delegate: any SlirpDelegate) {
+    init?(_ library: SlirpLibrary, range: VirtualAddressRange, poll: PollMirror, delegate: any SlirpDelegate)
+    {
         let context = Unmanaged.passRetained(Context(poll: poll, delegate: delegate))
         var config = SlirpConfig()
         config.version = 4
         config.in_enabled = true
         config.in6_enabled = false
         config.vnetwork = networkOrder(IPv4Address(number: range.first))
-        config.vnetmask = networkOrder(IPv4Address(number: MeshRange.mask))
+        config.vnetmask = networkOrder(IPv4Address(number: VirtualAddressRange.mask))
         config.vhost = networkOrder(range.gateway)
         config.vnameserver = networkOrder(range.unusedNameServer)
-        config.if_mtu = StackNetwork.transmissionUnit
+        config.if_mtu = EmulatedNetwork.transmissionUnit
         config.if_mru = SlirpStack.receiveUnit
         config.disable_host_loopback = true
         config.disable_dns = true
@@ -101,7 +102,7 @@ final class SlirpStack {
 
     /// The MRU, which determines the TCP segment size. Four segments fill libslirp's window, and must fit in one kernel frame of
     /// about 65,200 bytes.
-    private static let receiveUnit = StackNetwork.transmissionUnit - 44
+    private static let receiveUnit = EmulatedNetwork.transmissionUnit - 44
 
     private static let startedAt = MonotonicTime.current()
 
@@ -151,7 +152,7 @@ final class SlirpStack {
         ] {
             guard Socket.set(.tcp(option), to: limit, on: descriptor) else { return }
         }
-        Socket.set(.general(SO_KEEPALIVE), on: descriptor)
+        Socket.set(.socketLevel(SO_KEEPALIVE), on: descriptor)
     }
 }
 

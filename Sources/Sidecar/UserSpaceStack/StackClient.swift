@@ -40,7 +40,7 @@ package final class StackClient {
     }
 
     let settings: Settings
-    var meshRange: MeshRange { MeshRange(containing: settings.own.number) }
+    var meshRange: VirtualAddressRange { VirtualAddressRange(containing: settings.own.number) }
     let events: SocketEvents
     weak var delegate: (any StackClientDelegate)?
     private var hasStarted = false
@@ -247,7 +247,7 @@ package final class StackClient {
     package func allow(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
         guard let endpoint = IPv4Endpoint(endpoint) else { return false }
         let wanted = [FlowProtocol.tcp, .udp].map { Allowance(endpoint: endpoint, flowProtocol: $0) }
-        switch AddressReach(endpoint.address) {
+        switch EgressAddressClass(endpoint.address) {
         case .never: return false
         // A private address can't get a new time-limited allowance, but an existing allowance may be given an expiry.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false

@@ -70,7 +70,7 @@ final class TAPNetwork: StackClientDelegate {
 
     /// Warns if a reload added an egress rule that overlaps the workload's virtual IP range. The range can change only on a restart.
     func warnIfEgressOverlapsMesh() {
-        var choice = RangeChoice(driver.core.configuration)
+        var choice = AddressRangeSelector(driver.core.configuration)
         choice.kept = driver.range
         guard choice.ranges.own != driver.range else { return }
         driver.logger.warning(
@@ -107,11 +107,11 @@ final class TAPNetwork: StackClientDelegate {
             return stack.answer(id, .open)
         }
         stack.answer(id, .wait)
-        answer(id, of: stack, after: RefusedDial(source: source, destination: destination, .tcp))
+        answer(id, of: stack, after: RefusedConnection(source: source, destination: destination, .tcp))
     }
 
     /// Approves or refuses a connection once its callee has been asked whether it serves the port.
-    private func answer(_ id: StackConnectionID, of stack: StackClient, after dial: RefusedDial) {
+    private func answer(_ id: StackConnectionID, of stack: StackClient, after dial: RefusedConnection) {
         driver.dials.hold(dial) { [unowned self, weak stack] in
             guard let stack else { return }
             if listeners.contains(StackListener(dial.destination, .tcp)) {
@@ -188,7 +188,7 @@ final class TAPNetwork: StackClientDelegate {
         if case .refused(_, let attempts) = egress.event {
             driver.counters.egressRefusals += UInt64(attempts)
         }
-        if egress.tuple.destination.port == WorkloadResolver.port { refreshHostNameServers() }
+        if egress.tuple.destination.port == WorkloadResolvConf.port { refreshHostNameServers() }
         driver.submit(egress.input)
     }
 
@@ -231,8 +231,10 @@ final class TAPNetwork: StackClientDelegate {
         hostNameServersReadAt = now
         let file: [UInt8] = FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
         // The C library uses the first three servers.
-        let servers: [IPAddress] = WorkloadResolver.servers(in: file).prefix(3).filter { !$0.isLoopback }
-        stack?.interceptDNS(at: servers.map { Endpoint($0, WorkloadResolver.port) })
+        let servers: [IPAddress] = WorkloadResolvConf.nameServers(in: file).prefix(3).filter {
+            !$0.isLoopback
+        }
+        stack?.interceptDNS(at: servers.map { Endpoint($0, WorkloadResolvConf.port) })
     }
 }
 

@@ -27,7 +27,7 @@ import Workloads
 
 package final class UserSpaceStack {
     var gate: StackGate
-    let meshRange: MeshRange
+    let meshRange: VirtualAddressRange
     private var tap: TAPDevice
     private var channel: StackChannel
     private let listener: Int32
@@ -75,7 +75,7 @@ package final class UserSpaceStack {
         self.channel = StackChannel(descriptor: channel)
         self.tap = TAPDevice(descriptor: tap)
         self.listener = listener
-        meshRange = MeshRange(containing: own.number)
+        meshRange = VirtualAddressRange(containing: own.number)
         epoll = mesh_epoll_create()
         slirp = SlirpStack(
             library, range: meshRange, poll: PollMirror(epoll: epoll), delegate: self)
@@ -234,7 +234,7 @@ package final class UserSpaceStack {
             }
         case .inject(let frame, let flow): feedFrame(frame, to: slirp, flow: flow)
         case .forward(let endpoint): slirp.forward(endpoint, to: "/" + UserSpaceStack.socketName)
-        case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.resetOnClose(socket, false) }
+        case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.setResetOnClose(socket, false) }
         case .transmit(let frame): frame.withUnsafeBytes { tap.write($0) }
         case .report(let report): self.report(report)
         case .hearSidecar:
@@ -368,7 +368,7 @@ extension UserSpaceStack: SlirpDelegate {
         if let flow = current.flow {
             flows[descriptor] = flow
             sockets[flow] = descriptor
-            if isOutsideConnection(flow) { Socket.resetOnClose(descriptor) }
+            if isOutsideConnection(flow) { Socket.setResetOnClose(descriptor) }
         }
         current.hasOpened = true
         mayHoldMemory = true
@@ -384,7 +384,7 @@ extension UserSpaceStack: SlirpDelegate {
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
         if let flow, isOutsideConnection(flow), gate.outcome(of: flow) != .finished {
-            Socket.resetOnClose(descriptor)
+            Socket.setResetOnClose(descriptor)
         }
         var effects: [StackGate.Effect] = []
         gate.handleSocketClosed(flow, at: .current(), effects: &effects)

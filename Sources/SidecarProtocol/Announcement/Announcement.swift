@@ -156,7 +156,7 @@ extension Announcement {
         written.known[Key.capabilities] = capabilities == 0 ? nil : .unsigned(capabilities)
         written.known[Key.load] = load == 0 ? nil : .unsigned(UInt64(load))
         written.known[Key.extensions] =
-            extensions.isEmpty ? nil : .members(extensions, as: CBOR.bytes)
+            extensions.isEmpty ? nil : .textKeyedMap(extensions, as: CBOR.bytes)
         written.known[Key.certificateHash] = .bytes(certificateHash)
         return written.encoded()
     }
@@ -201,7 +201,7 @@ extension Announcement {
         }
         if fields.has(Key.load) { load = try fields.integer(Key.load, "load") }
         if fields.has(Key.extensions) {
-            extensions = try fields.members(
+            extensions = try fields.textKeyedMap(
                 Key.extensions, "extensions", atMost: Limits.announcementExtensionsMaximum, as: \.asBytes)
         }
     }

@@ -142,8 +142,8 @@ package struct Authorizer {
 
 /// The parts of a config that each flow is checked against, with the rules' names as records print them.
 private struct ConfiguredRules {
-    let calls: [(WorkloadConfiguration.Call, name: String)]
-    let accepts: [(WorkloadConfiguration.Accept, name: String)]
+    let calls: [(WorkloadConfiguration.CallRule, name: String)]
+    let accepts: [(WorkloadConfiguration.AcceptRule, name: String)]
     /// The configured served ports, or nil if they are discovered from the program's listening sockets.
     let serves: [ServicePort]?
 
@@ -201,7 +201,7 @@ extension Authorizer {
             return .deny("not in serves")
         }
         for (accept, name) in rules.accepts
-        where configuration.admits(caller, to: port, by: accept) {
+        where configuration.isCallerAllowed(caller, on: port, by: accept) {
             return .allow(name)
         }
         return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")

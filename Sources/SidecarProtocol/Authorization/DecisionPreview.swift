@@ -120,7 +120,7 @@ package enum DecisionPreview {
     package static func egressDecision(
         _ configuration: WorkloadConfiguration, host: String, port: UInt16, at scope: AddressScope
     ) -> Decision {
-        if NetworkLiteral.isIPv6(host) {
+        if NetworkAddressSyntax.isIPv6(host) {
             return .deny(Remedy.noEgress + " can allow it: only IPv4 leaves the mesh")
         }
         let line = EgressPolicy(configuration).line(allowing: host, port: port, at: scope)

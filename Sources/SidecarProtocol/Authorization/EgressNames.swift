@@ -31,10 +31,10 @@ package enum NameLookup: Hashable, Sendable {
 package struct EgressNames: Sendable {
     /// A pending DNS query from the workload's resolver.
     package struct Question: Hashable, Sendable {
-        package var query: QueryID
+        package var query: DNSQueryID
         package var wantsV6: Bool
 
-        package init(query: QueryID, wantsV6: Bool) {
+        package init(query: DNSQueryID, wantsV6: Bool) {
             self.query = query
             self.wantsV6 = wantsV6
         }

@@ -14,7 +14,7 @@ extension EgressPolicy {
     ///   - addresses: the host's answer, without mesh addresses.
     ///   - reachable: the subset of `addresses` that `egress` allows.
     package func answer(for host: String, addresses: [IPAddress], reachable: [IPAddress], aliases: [String])
-        -> NameAnswer
+        -> NameServiceAnswer
     {
         let shown: [IPAddress] =
             reachable.isEmpty ? Array(addresses.prefix(Limits.egressAddressesMaximum)) : reachable
@@ -27,7 +27,7 @@ extension EgressPolicy {
     /// Returns whether a CNAME target may appear in the answer. Programs look the canonical name up again, so it must be
     /// resolvable and must not refer to a workload.
     private func mayShow(alias: String) -> Bool {
-        mayResolve(alias) && NetworkLiteral.isHostName(alias) && alias.contains(".")
+        mayResolve(alias) && NetworkAddressSyntax.isHostName(alias) && alias.contains(".")
             && !alias.hasSuffix(".mesh")
     }
 

@@ -50,7 +50,7 @@ package struct EgressPolicy: Sendable {
     package func mayResolve(_ host: String) -> Bool { isPublic || isListed(host) }
 
     /// The host names listed in `egress`, excluding literal addresses.
-    package var names: [String] { ports.keys.filter { !NetworkLiteral.isAddress($0) }.sorted() }
+    package var names: [String] { ports.keys.filter { !NetworkAddressSyntax.isAddress($0) }.sorted() }
 
     package func ports(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
 

@@ -21,7 +21,7 @@ extension EgressPolicy {
         _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
     ) -> ConfigurationError {
         let what = "egress host \(host) resolves to the internal address \(address)"
-        guard address.v4.map({ AddressReach(IPv4Address(number: $0)) }) == .inward else {
+        guard address.v4.map({ EgressAddressClass(IPv4Address(number: $0)) }) == .inward else {
             return ConfigurationError(
                 what + " of the host itself",
                 fix: "run that server as a workload, and list it in calls")

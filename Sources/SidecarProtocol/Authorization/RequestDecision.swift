@@ -94,7 +94,7 @@ package struct RequestRestriction: Hashable, Sendable {
         let isHidden: Bool = !denied.isEmpty && path.hasAmbiguousSegments
         for rule in denied
         where rule.requests.contains(where: {
-            $0.denies(method, looseReadings: readings, hasHiddenSegments: isHidden)
+            $0.denies(method, pathInterpretations: readings, hasAmbiguousSegments: isHidden)
         }) {
             return .policy(rule.name)
         }

@@ -31,7 +31,8 @@ extension Authorizer {
         guard named.isAllowed else { return named }
         if let refusal = sessionDenial(of: peer, at: now) { return refusal }
         let question = PolicyQuery(
-            from: from, to: to, port: MeshRange.statePort, channel: channel.map { .named($0) } ?? .any)
+            from: from, to: to, port: VirtualAddressRange.statePort,
+            channel: channel.map { .named($0) } ?? .any)
         return decide(question, onTopOf: named, at: now)
     }
 
@@ -41,7 +42,8 @@ extension Authorizer {
     {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
         let key = isPublisher ? "publishes" : "subscribes"
-        for (index, rule) in rules.enumerated() where rule.applies(workload, own: configuration.workload) {
+        for (index, rule) in rules.enumerated()
+        where rule.applies(toPeer: workload, ownWorkload: configuration.workload) {
             if let channel, !GlobPattern(Array(rule.channels.utf8)).matches(channel) { continue }
             return .allow("\(key)[\(index)] \(rule.spelling)")
         }

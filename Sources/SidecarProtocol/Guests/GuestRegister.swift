@@ -76,7 +76,8 @@ package struct GuestRegister: Equatable, Sendable {
 extension GuestRegister.Token {
     /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
     package func guestCertificateContents(
-        _ request: TrustRequest, to domain: String, for life: MonotonicTime.Duration = Limits.guestLifetime,
+        _ request: IssuerCertificateRequest, to domain: String,
+        for life: MonotonicTime.Duration = Limits.guestLifetime,
         serial: UInt64, at now: WallTime
     ) throws(JoinRefusal) -> CertificateContents {
         guard !isCancelled else { throw .guestTokenCancelled }
@@ -93,7 +94,7 @@ extension GuestRegister.Token {
 
     /// Returns the guest's name: its hostname with a suffix derived from its key, because containers often share a hostname. A
     /// renewal keeps the name.
-    private static func name(for request: TrustRequest) -> String {
+    private static func name(for request: IssuerCertificateRequest) -> String {
         let suffix: String = "-" + request.issuerKey.keyID.prefix(4).hex
         return request.host.hasSuffix(suffix)
             ? request.host : request.host.prefix(Limits.nameBytesMaximum - suffix.count) + suffix
@@ -122,7 +123,7 @@ extension GuestRegister {
     package func encoded() -> [UInt8] { CBOR.array([.unsigned(1), .array(tokens.map(\.item))]).encoded() }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (schema, file) = try CBORFields.message(bytes, of: "guest tokens")
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "guest tokens")
         try file.require(schema == 1)
         tokens = try file.array(0, atMost: Limits.guestTokensMaximum).map(Token.init)
     }
@@ -133,7 +134,7 @@ extension GuestRegister {
     }
 
     package static func secrets(_ bytes: [UInt8]) throws(CBORError) -> [InvitationSecret] {
-        let (schema, file) = try CBORFields.message(bytes, of: "secrets of guest tokens")
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "secrets of guest tokens")
         try file.require(schema == 1)
         return try file.list(0, atMost: Limits.guestTokensMaximum) {
             $0.asBytes.flatMap(InvitationSecret.init)

@@ -6,13 +6,13 @@ import Primitives
 
 /// A request for a certificate, signed with the token's key: `[1, trust request, time]`.
 package struct GuestRequest: Hashable, Sendable {
-    package let trustRequest: TrustRequest
+    package let trustRequest: IssuerCertificateRequest
     package let time: WallTime
     private let signed: SignedBytes
 
     /// Returns an encoded request, signed with the guest token's key.
     ///
-    /// - Parameter trustRequest: the output of `TrustRequest.signed`.
+    /// - Parameter trustRequest: the output of `IssuerCertificateRequest.signed`.
     package static func encoded(_ trustRequest: [UInt8], at time: WallTime, signedBy key: SigningKeyPair)
         -> [UInt8]
     {
@@ -22,10 +22,10 @@ package struct GuestRequest: Hashable, Sendable {
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         signed = try SignedBytes(canonical: bytes)
-        let (kind, fields) = try CBORFields.message(
+        let (kind, fields) = try CBORFields.decodeMessage(
             signed.body, of: "guest's request", maximum: Limits.guestRequestBytesMaximum)
         try fields.require(kind == 1)
-        trustRequest = try fields.bytes(0, "trust request", as: TrustRequest.init(canonical:))
+        trustRequest = try fields.bytes(0, "trust request", as: IssuerCertificateRequest.init(canonical:))
         time = try fields.wallTime(1, "time")
     }
 

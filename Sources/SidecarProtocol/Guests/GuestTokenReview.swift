@@ -53,14 +53,14 @@ package struct GuestTokenReview {
             return .addressesGone
         }
         if !canVerifyManagers(token.terms.bundle) { return .managersChanged }
-        if bundle.roster.mayForgetRootSoon(token.signer) { return .managerRemoved }
+        if bundle.roster.mayDropRemovedRootSoon(token.signer) { return .managerRemoved }
         return token.terms.expiresSoon(at: now) ? .expiresSoon : nil
     }
 
     private mutating func canVerifyManagers(_ first: [UInt8]) -> Bool {
         if let known = proofs[first] { return known }
         func activeRoots(_ bundle: TrustBundle) -> Set<[UInt8]> {
-            Set(bundle.roots.map(\.signingKey.keyID).filter(bundle.roster.isActive))
+            Set(bundle.roots.map(\.signingKey.keyID).filter(bundle.roster.isRootActive))
         }
         let derived: TrustBundle? = try? TrustBundle(canonical: first).derivedForGuest(
             taking: bundle.roster.statements)

@@ -43,7 +43,7 @@ package struct GuestTokenStore: Equatable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (schema, fields) = try CBORFields.message(bytes, of: "shared guest tokens")
+        let (schema, fields) = try CBORFields.decodeMessage(bytes, of: "shared guest tokens")
         try fields.require(schema == 1)
         domain = try fields.bytes(0, as: TrustDomainID.init)
         records = try fields.list(1, atMost: Limits.sharedGuestTokensMaximum) {

@@ -67,7 +67,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// Decodes a token without verifying its signature; see `isVerified`.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         signed = try SignedBytes(canonical: bytes)
-        let (schema, fields) = try CBORFields.message(
+        let (schema, fields) = try CBORFields.decodeMessage(
             signed.body, of: "shared guest token", maximum: Limits.sharedGuestTokenBytesMaximum)
         try fields.require(schema == 1)
         terms = try GuestRegister.Token(fields.item(0))
@@ -92,7 +92,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     }
 
     private func isSignerTrusted(_ roster: ManagerRoster) -> Bool {
-        roster.isActive(signer) || roster.stillCertifies(termsID, of: signer)
+        roster.isRootActive(signer) || roster.isKeyStillCertified(termsID, byRemovedRoot: signer)
     }
 
     /// Returns whether the token is active, expired, cancelled, or invalid because its signer was removed.
@@ -107,7 +107,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// Returns the guest's request for a certificate if this token entitles the guest to one.
     package func check(
         _ request: GuestRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
-    ) throws(JoinRefusal) -> TrustRequest {
+    ) throws(JoinRefusal) -> IssuerCertificateRequest {
         guard request.isSigned(by: verifier) else { throw .unknown }
         switch state(in: roster, isRevoked: isRevoked, at: now) {
         case .active: break

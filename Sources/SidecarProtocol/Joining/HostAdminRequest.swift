@@ -22,7 +22,7 @@ package enum HostAdminRequest: Hashable, Sendable {
     case renewal
     /// Asks whether this host lacks a certificate for operating the domain. The reply is `request` or `done`.
     case operating
-    /// Signs a `TrustRequest` or `PolicyKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
+    /// Signs a `IssuerCertificateRequest` or `OperatingKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
     ///
     /// - Parameter shown: the requesting host's issuer certificate, from its handshake.
     case renew(request: [UInt8], shown: [UInt8]? = nil)
@@ -200,7 +200,7 @@ package enum HostAdminReply: Hashable, Sendable {
     case done
     /// The host was admitted. `isLast` is true if no further host may use the same join token.
     case admitted(JoinAnswer, isLast: Bool = false)
-    /// A signed `TrustRequest`, to be sent to a host that has a root key.
+    /// A signed `IssuerCertificateRequest`, to be sent to a host that has a root key.
     case request([UInt8])
     case certificate([UInt8])
     /// An encoded `SharedGuestToken`.

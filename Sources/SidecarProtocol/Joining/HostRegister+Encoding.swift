@@ -22,7 +22,7 @@ extension HostRegister {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (schema, fields) = try CBORFields.message(bytes, of: "register of hosts")
+        let (schema, fields) = try CBORFields.decodeMessage(bytes, of: "register of hosts")
         try fields.require(schema == 1)
         self.init(hosts: try fields.array(0, atMost: Limits.registeredHostsMaximum).map(Host.init))
     }
@@ -57,7 +57,7 @@ extension HostRegister {
     package mutating func load(
         invitations bytes: [UInt8], in boot: String, at now: Now
     ) throws(CBORError) {
-        let (schema, file) = try CBORFields.message(bytes, of: "invitations")
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "invitations")
         try file.require(schema == 1)
         var found: [[UInt8]: Invitation] = [:]
         for item in try file.array(0, atMost: Limits.invitationsMaximum) {

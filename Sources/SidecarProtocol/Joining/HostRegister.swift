@@ -86,7 +86,8 @@ package struct HostRegister: Sendable {
     ///   - former: the host as described by its expired certificate. It keeps its name, and its rights unless the invitation lists any.
     /// - Returns: the host's entry, from which its issuer certificate is built.
     package mutating func admit(
-        _ request: TrustRequest, by proof: [UInt8], besides own: String, and others: [String] = [],
+        _ request: IssuerCertificateRequest, by proof: [UInt8], besides own: String,
+        and others: [String] = [],
         managers: [[UInt8]] = [], renewing former: Host? = nil, at now: Now
     ) throws(JoinRefusal) -> Host {
         let hash = SHA256.hash(proof)
@@ -120,7 +121,7 @@ package struct HostRegister: Sendable {
     }
 
     /// Returns the registered host whose issuer requests a new certificate. Throws if it was never admitted or has been removed.
-    package func host(of request: TrustRequest) throws(JoinRefusal) -> Host {
+    package func host(of request: IssuerCertificateRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.issuerKey }) else {
             throw .unregistered(request.host)
         }
@@ -147,7 +148,7 @@ package struct HostRegister: Sendable {
     }
 
     /// Returns the host that requests a certificate for operating the domain. Throws unless it is registered and entitled to one.
-    package func host(of request: PolicyKeyRequest) throws(JoinRefusal) -> Host {
+    package func host(of request: OperatingKeyRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.host }) else { throw .unregistered("?") }
         guard host.mayOperate, request.kind == .placement || request.kind == .policy else {
             throw .mayNotOperate(host.name)
@@ -190,12 +191,15 @@ package struct HostRegister: Sendable {
 
 extension HostRegister.Host {
     /// Creates the entry of a host that requests a renewal. The host's expired certificate still proves the name and rights of its key.
-    package init(renewing bytes: [UInt8], _ request: TrustRequest, _ bundle: TrustBundle, isRevoked: Bool)
+    package init(
+        renewing bytes: [UInt8], _ request: IssuerCertificateRequest, _ bundle: TrustBundle, isRevoked: Bool
+    )
         throws(JoinRefusal)
     {
         guard !isRevoked else { throw .removed }
         guard let former = try? Certificate(canonical: bytes), former.kind == .issuer, !former.isGuest,
-            former.signingKey == request.issuerKey, bundle.root(of: former) != nil, let name = former.hostName
+            former.signingKey == request.issuerKey, bundle.signingRoot(of: former) != nil,
+            let name = former.hostName
         else { throw .notRenewable }
         self.init(name: name, key: former.signingKey, names: former.names, joined: former.notBefore)
     }

@@ -1,12 +1,12 @@
 import Identity
 import Primitives
 
-extension IssuerDomain {
+extension IssuerKeyMaterial {
     /// Renews the issuer's certificate with the same key. Returns nil if this host has no active root key, such as when the root
     /// is offline, or if the certificate isn't a host's.
     package func renewed(
         at now: WallTime, for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
-    ) throws(CertificateError) -> IssuerDomain? {
+    ) throws(CertificateError) -> IssuerKeyMaterial? {
         guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
         var domain = self
         guard let rootKey else {
@@ -16,7 +16,7 @@ extension IssuerDomain {
                 of: bundle.trustDomain, by: root, at: now, for: life, serial: serial)
             return domain
         }
-        domain.issuerCertificate = try IssuerDomain.issuerCertificate(
+        domain.issuerCertificate = try IssuerKeyMaterial.makeIssuerCertificate(
             of: bundle.trustDomain, host: host, key: issuerKey.publicKey, rootKey: rootKey, at: now,
             serial: serial)
         return domain

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 package struct JoinRequest: Hashable, Sendable {
-    /// The signed trust request, as produced by `TrustRequest.signed`.
+    /// The signed trust request, as produced by `IssuerCertificateRequest.signed`.
     package var request: [UInt8]
     /// The joining host's current time. It is checked because certificates are useless to a host with a wrong clock.
     package var time: WallTime

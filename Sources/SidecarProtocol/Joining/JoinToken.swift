@@ -156,7 +156,7 @@ extension JoinToken.Address {
         let tail = bytes.suffix(2).reduce(0) { $0 << 8 | UInt16($1) }
         if kind == 4 {
             let name = String(decoding: bytes[1..<(bytes.count - 2)], as: UTF8.self)
-            guard NetworkLiteral.isHostName(name), tail != 0 else { return nil }
+            guard NetworkAddressSyntax.isHostName(name), tail != 0 else { return nil }
             self = .name(name, port: tail)
             return
         }

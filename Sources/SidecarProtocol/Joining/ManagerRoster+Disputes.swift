@@ -5,7 +5,7 @@ extension ManagerRoster {
     /// a removal indicates that the domain has split in two, with managers that have removed each other.
     package func isDisputed(by offered: [[UInt8]]) -> Bool {
         offered.compactMap { try? ManagerStatement(canonical: $0) }.contains {
-            $0.kind == .removal && isActive($0.subject)
+            $0.kind == .removal && isRootActive($0.subject)
         }
     }
 }

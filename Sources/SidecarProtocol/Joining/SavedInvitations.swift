@@ -58,7 +58,7 @@ package struct SavedInvitation: Hashable, Sendable {
     }
 
     package static func decodeList(_ bytes: [UInt8]) throws(CBORError) -> [SavedInvitation] {
-        let (schema, file) = try CBORFields.message(bytes, of: "invitations")
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "invitations")
         try file.require(schema == 1)
         return try file.array(0, atMost: Limits.invitationsMaximum).map { (item) throws(CBORError) in
             let fields = try CBORFields(array: item, of: "invitation")

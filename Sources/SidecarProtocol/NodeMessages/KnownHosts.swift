@@ -72,7 +72,7 @@ extension KnownHosts {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (schema, fields) = try CBORFields.message(bytes, of: "known hosts")
+        let (schema, fields) = try CBORFields.decodeMessage(bytes, of: "known hosts")
         try fields.require(schema == 1)
         domain = try fields.bytes(0, as: TrustDomainID.init)
         for item in try fields.array(1, atMost: Limits.registeredHostsMaximum) {

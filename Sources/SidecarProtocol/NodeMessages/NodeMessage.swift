@@ -65,7 +65,7 @@ package enum NodeMessage: Hashable, Sendable {
     case probe(port: UInt16)
     /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
-    /// Between nodes: a `TrustRequest` from an issuer that asks to renew its certificate. The reply is `renewed`.
+    /// Between nodes: a `IssuerCertificateRequest` from an issuer that asks to renew its certificate. The reply is `renewed`.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
@@ -373,6 +373,6 @@ extension CBORFields {
     package static func nodeMessage(_ bytes: [UInt8], of structure: String) throws(CBORError) -> (
         kind: UInt64, fields: CBORFields
     ) {
-        try message(bytes, of: structure, maximum: Limits.nodeFrameBytesMaximum)
+        try decodeMessage(bytes, of: structure, maximum: Limits.nodeFrameBytesMaximum)
     }
 }

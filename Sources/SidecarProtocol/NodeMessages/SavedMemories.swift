@@ -59,7 +59,7 @@ extension SavedInstanceRecord {
     }
 
     private static func decodeLegacyFormat(_ bytes: [UInt8]) throws(CBORError) -> [SavedInstanceRecord] {
-        let (version, fields) = try CBORFields.message(bytes, of: "version")
+        let (version, fields) = try CBORFields.decodeMessage(bytes, of: "version")
         try fields.require(version == 1)
         return try fields.elements.map(SavedInstanceRecord.init)
     }

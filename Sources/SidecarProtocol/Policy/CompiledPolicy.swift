@@ -196,8 +196,8 @@ package struct CompiledPolicy: Sendable {
 
     private func lock(of workload: WorkloadName, at time: PolicyTime) -> Int? {
         guard !locks.isEmpty else { return nil }
-        for namespace in [IdentityPattern.Part.exactly(workload.namespace), .any] {
-            for name in [IdentityPattern.Part.exactly(workload.name), .any] {
+        for namespace in [IdentityPattern.NameComponent.exactly(workload.namespace), .any] {
+            for name in [IdentityPattern.NameComponent.exactly(workload.name), .any] {
                 let held = locks[IdentityPattern(namespace: namespace, name: name)]?.first {
                     let until = document.locks[$0].until
                     return time.clock < until || time.steady < until

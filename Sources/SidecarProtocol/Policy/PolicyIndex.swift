@@ -76,7 +76,7 @@ struct PolicyIndex: Sendable {
         UInt64(intern(pattern.namespace)) << 32 | UInt64(intern(pattern.name))
     }
 
-    private mutating func intern(_ part: IdentityPattern.Part) -> UInt32 {
+    private mutating func intern(_ part: IdentityPattern.NameComponent) -> UInt32 {
         guard case .exactly(let text) = part else { return 0 }
         if let known = numbers[text] { return known }
         let next = UInt32(numbers.count + 1)
@@ -177,7 +177,7 @@ struct PolicyIndex: Sendable {
 
     /// Returns the numbers of the patterns that are equal to or wider than `pattern`.
     private func matchingPatterns(_ pattern: IdentityPattern) -> [UInt64] {
-        func known(_ part: IdentityPattern.Part) -> UInt32? {
+        func known(_ part: IdentityPattern.NameComponent) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }
         }
         return matchingPatterns(namespace: known(pattern.namespace), name: known(pattern.name))

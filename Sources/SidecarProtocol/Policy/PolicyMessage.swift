@@ -51,7 +51,7 @@ extension PolicyMessage {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(item, of: "policy message")
+        let (kind, fields) = try CBORFields.decodeMessage(item, of: "policy message")
         switch kind {
         case 1: self = .head(try PolicyHead(frame: fields.item(0, "head")))
         case 2:

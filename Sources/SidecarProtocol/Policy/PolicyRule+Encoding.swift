@@ -136,7 +136,7 @@ extension PolicyRule.Party {
         var fields = CBORFields()
         fields[Key.patterns] = .texts(patterns.map(\.description))
         fields[Key.labels] =
-            labels.isEmpty ? nil : .members(labels, as: CBOR.text)
+            labels.isEmpty ? nil : .textKeyedMap(labels, as: CBOR.text)
         fields[Key.versions] = versions.map { .texts($0) }
         fields[Key.executables] = executables.map { .byteStrings($0) }
         fields[Key.believesOwnWord] = believesOwnWord ? .bool(true) : nil
@@ -149,7 +149,7 @@ extension PolicyRule.Party {
             throw .unexpected(field: "rule's \(end): unknown condition")
         }
         self.init(try fields.texts(Key.patterns, as: IdentityPattern.init(written:)))
-        if fields.has(Key.labels) { labels = try fields.members(Key.labels, "labels", as: \.asText) }
+        if fields.has(Key.labels) { labels = try fields.textKeyedMap(Key.labels, "labels", as: \.asText) }
         if fields.has(Key.versions) { versions = try fields.texts(Key.versions, "rule's versions") }
         if fields.has(Key.executables) {
             executables = try fields.byteStrings(Key.executables, "rule's executables")

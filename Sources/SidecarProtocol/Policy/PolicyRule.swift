@@ -94,7 +94,7 @@ package struct PolicySubject: Hashable, Sendable {
     package var workload: WorkloadName
     package var labels: [String: String] = [:]
     package var version = ""
-    package var executable: CertificateContents.Executable?
+    package var executable: CertificateContents.AttestedExecutable?
     package var topics: [String] = []
     package var instance: InstanceID?
     package var issuerKeyID: [UInt8] = []

@@ -8,12 +8,12 @@ import Workloads
 package struct PortProxyRules: Hashable, Sendable {
     /// A line of `publish`, with the current decision that applies to all clients.
     package struct Entry: Hashable, Sendable {
-        package var publication: Publication
+        package var publication: PortPublication
         package var decision: Decision
         /// The workload and port to which the published port forwards, or nil if it leads to this workload.
-        package var way: PortTarget?
+        package var way: PortForwardingTarget?
 
-        package init(publication: Publication, decision: Decision, way: PortTarget? = nil) {
+        package init(publication: PortPublication, decision: Decision, way: PortForwardingTarget? = nil) {
             self.publication = publication
             self.decision = decision
             self.way = way
@@ -33,15 +33,15 @@ package struct PortProxyRules: Hashable, Sendable {
     }
 
     /// Returns the target to which a port of this workload forwards its clients, or nil if they are for this workload itself.
-    package func forwardingTarget(of port: ServicePort) -> PortTarget? {
+    package func forwardingTarget(of port: ServicePort) -> PortForwardingTarget? {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
 
     /// Decides whether a client may use a `publish` entry that forwards to a callee. The entry is looked up again, because the
     /// list may have changed.
-    package func decision(_ line: Publication, client: IPAddress) -> Decision {
+    package func decision(_ line: PortPublication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
-            $0.publication.sharesSocket(of: line) && $0.publication.callee == line.callee
+            $0.publication.sharesSocket(with: line) && $0.publication.callee == line.callee
                 && $0.publication.target == line.target
         }
         return index.map { decision($0, client: client) } ?? .unpublished
@@ -127,13 +127,13 @@ extension PolicyQuery {
     /// Returns the policy query for outside clients at a `publish` entry, or nil if the entry's clients don't count as outside
     /// clients. The query covers both the target workload and the workload that admits the clients.
     package static func outsideClients(
-        _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
+        _ publication: PortPublication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuery? {
-        guard !configuration.hasOwnClients(at: publication) else { return nil }
+        guard !configuration.hasOnlyLocalClients(at: publication) else { return nil }
         let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
         var entry = PolicyQuery(from: outside, to: own, port: port)
-        entry.isInspected = port.protocol == .tcp && configuration.httpPort(leadingTo: port.port) != nil
+        entry.isInspected = port.protocol == .tcp && configuration.httpPort(forProgramPort: port.port) != nil
         guard let way = configuration.forwardingTarget(of: publication) else { return entry }
         var question = PolicyQuery(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
@@ -147,7 +147,8 @@ extension PolicyQuery {
 extension Authorizer {
     /// Decides whether outside clients may connect through a `publish` entry. The policy sees them as `outside/clients`, and is
     /// checked for both the target workload and the one that admits them.
-    package func mayAdmitOutsideClients(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
+    package func mayAdmitOutsideClients(_ publication: PortPublication, _ index: Int, at now: Now) -> Decision
+    {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
         let relayed = publication.callee == nil ? configuration.forwardingTarget(of: publication) : nil
@@ -162,7 +163,7 @@ extension Authorizer {
 
     /// Returns the policy's denial, if any, of forwarding an outside client to an instance that reported `port`. The policy's
     /// request rules for outside clients can be enforced only if that instance inspects requests and knows their origin.
-    package func refusal(toForward line: Publication, to port: Verdicts.Port, at now: Now) -> Decision? {
+    package func refusal(toForward line: PortPublication, to port: Verdicts.Port, at now: Now) -> Decision? {
         guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
             var question = PolicyQuery.outsideClients(line, of: configuration, standing.subject)
         else { return nil }

@@ -128,7 +128,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
                     ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
         let isAccepted = callee.accepts.contains {
-            callee.admits(source, to: port, by: $0)
+            callee.isCallerAllowed(source, on: port, by: $0)
         }
         let isFound =
             callee.serves.contains(.any) || callee.isInServedRange(port)
@@ -173,14 +173,14 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
                 throw futility
             }
         } catch {
-            if !WorkloadName.isDNSLabel(MeshNames.replacingUnderscores(refusal.address)) {
+            if !WorkloadName.isDNSLabel(MeshDNSNames.replacingUnderscores(refusal.address)) {
                 return "no egress rule can allow it; \(error.fix)"
             }
         }
         guard refusal.port == 0 else {
             return "add --egress \(refusal.address), or egress: [\"\(refusal.address)\"] to its file"
         }
-        let name = MeshNames.replacingUnderscores(refusal.address)
+        let name = MeshDNSNames.replacingUnderscores(refusal.address)
         if WorkloadName.isDNSLabel(name) {
             return
                 "add --call \(name) for a workload, or --egress \(refusal.address):443 for an external host"

@@ -175,7 +175,7 @@ package struct HandshakeSlots<Connection: Hashable> {
             guard rates.count < capacity.sources else { return true }
         }
         let allowance = TokenBucket(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)
-        return rates[source, default: allowance].take(at: now)
+        return rates[source, default: allowance].tryTakeToken(at: now)
     }
 
     /// Removes idle sources from the rate table. This runs at most every 100 ms, because it visits every entry and there may be

@@ -182,7 +182,7 @@ package struct NodeSession {
     }
 
     private mutating func decryptRecord(_ record: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
-        guard allowance.take(at: now.monotonic) else { throw .tooManyRecords }
+        guard allowance.tryTakeToken(at: now.monotonic) else { throw .tooManyRecords }
         guard var opened = transport else { return nil }
         let plaintext: [UInt8]
         do { plaintext = try opened.receive.decrypt(associatedData: [], ciphertext: record) } catch {

@@ -15,7 +15,7 @@ enum SealingCost {
         let root = SigningKeyPair(seed: random())
         let signer = SigningKeyPair(seed: random())
         let now = WallTime(seconds: Int64(time(nil)))
-        let bundle = try IssuerDomain.localBundle(rootKey: root, at: now)
+        let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
         let trust = OrderTrust(bundle: bundle, revoked: [])
         let certificate = try CertificateContents(
             operating: .placement, in: bundle.trustDomain, key: signer.publicKey, names: [.everything],

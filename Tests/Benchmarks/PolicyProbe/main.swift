@@ -106,7 +106,7 @@ struct Signer {
 
     init() throws {
         let root = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
-        bundle = try IssuerDomain.localBundle(rootKey: root, at: Signer.now)
+        bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: Signer.now)
         certificate = try CertificateContents(
             kind: .policy, trustDomain: bundle.trustDomain, subject: nil, signingKey: keys.publicKey,
             notBefore: Signer.now - .seconds(3600), notAfter: Signer.now + .seconds(3600), serial: 2

@@ -19,8 +19,8 @@ func enter() -> [SystemError] {
     case "http": Confinement.enterAsHTTP()
     case "scripts": Confinement.enterAsScripts()
     case "rendezvous": Confinement.enterAsRendezvous()
-    case "parser": Confinement.enterAsParser()
-    case "volume-files": Confinement.enterAsVolumeFiles()
+    case "parser": Confinement.confineParserProcess()
+    case "volume-files": Confinement.confineVolumeFilesProcess()
     default: []
     }
 }

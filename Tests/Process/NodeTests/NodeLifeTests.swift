@@ -134,9 +134,10 @@ struct NodeLifeTests {
         let process = try node.start()
         let launcher = try RawClient(node.paths.issuerSocket)
         let nobody: UInt32 = 65534
-        let web = IssuerGrant(userID: nobody, workload: try WorkloadName(namespace: "default", name: "web"))
+        let web = WorkloadNameGrant(
+            userID: nobody, workload: try WorkloadName(namespace: "default", name: "web"))
         launcher.send(frame: web.encoded())
-        #expect(launcher.frame() == IssuerGrant.taken)
+        #expect(launcher.frame() == WorkloadNameGrant.taken)
         for _ in 0..<2 {
             let granted = try TestClient(node, as: nobody, "web", "--serve")
             #expect(granted.line("certificate") != nil)

@@ -101,7 +101,7 @@ struct AlertLedgerTests {
         let root = Self.key(1)
         let key = Self.key(2)
         let now = JournalTests.begin
-        let bundle = try IssuerDomain.localBundle(rootKey: root, at: now)
+        let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
         let trust = OrderTrust(bundle: bundle, revoked: [])
         func certificate(_ names: IdentityPattern, by root: SigningKeyPair) throws -> Certificate {
             try CertificateContents(

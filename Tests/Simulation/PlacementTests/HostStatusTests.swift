@@ -24,7 +24,7 @@ struct HostStatusTests {
         hostStatus.details.volumeTimes = ["shop/data": 5]
         hostStatus.details.operates = ["shop/*"]
         hostStatus.details.own = [web]
-        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(LeaseOrigin(host: "a", time: 4)))
+        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(TakeoverLeaseIdentity(host: "a", time: 4)))
         hostStatus.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
         hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
         hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true
@@ -34,8 +34,10 @@ struct HostStatusTests {
             DeploymentSetback(web, version: 7, .notUpdated("no registry")),
         ]
         hostStatus.details.pressure = HostPressure(.memory, isAcute: true)
-        let line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: web)
-        hostStatus.details.ports = [GatewayPort(line, result: 98), GatewayPort(line, result: nil)]
+        let line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: web)
+        hostStatus.details.ports = [
+            GatewayPortStatus(line, result: 98), GatewayPortStatus(line, result: nil),
+        ]
         return hostStatus
     }
 

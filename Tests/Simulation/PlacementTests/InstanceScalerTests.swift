@@ -13,7 +13,7 @@ struct InstanceScalerTests {
         var range = AutoscalingRange()
         for text in texts {
             let parts = text.split(separator: "=").map(String.init)
-            try range.read(parts[0], parts[1])
+            try range.parseSetting(parts[0], parts[1])
         }
         return range
     }

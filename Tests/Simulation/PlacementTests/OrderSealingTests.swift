@@ -22,7 +22,7 @@ private struct SealedDomain {
 
     /// With the manager a, and b and g, which may run `default/*` and `guest/*`.
     init() throws {
-        bundle = try IssuerDomain.localBundle(rootKey: root, at: JournalTests.begin)
+        bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: JournalTests.begin)
         try join("a", "*/*", operates: true)
         try join("b", "default/*")
         try join("g", "guest/*")
@@ -220,7 +220,7 @@ extension [UInt8] {
         var salted = plain
         salted.addSalt([UInt8](repeating: 7, count: 16))
         #expect(plain.saltLine.isEmpty && salted.configuration == plain.configuration + salted.saltLine)
-        #expect(salted.version(turn: 0) != plain.version(turn: 0))
+        #expect(salted.versionHash(restartCount: 0) != plain.versionHash(restartCount: 0))
     }
 }
 

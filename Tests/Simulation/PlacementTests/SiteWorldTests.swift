@@ -63,7 +63,8 @@ import Workloads
             default:
                 let sites = Self.choices.filter { _ in number(below: 4) == 0 }
                 world.apply(
-                    name, sites: sites, published: try ports.map { try Publication(parsing: $0) }, on: host)
+                    name, sites: sites, published: try ports.map { try PortPublication(parsing: $0) },
+                    on: host)
             }
             world.exchangeOrders()
             tend()

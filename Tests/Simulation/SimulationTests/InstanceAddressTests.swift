@@ -33,7 +33,7 @@ import Workloads
             configuration.serves = [port]
             configuration.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
             configuration.calls = [.init(target: name, port: nil)]
-            let tag = InstanceTag(label: "\(label)", salt: 0)
+            let tag = InstanceAddressTag(label: "\(label)", salt: 0)
             instances[label] = world.launch(
                 configuration, statement: InstanceAddressInfo(tag, listNames: listNames))
         }

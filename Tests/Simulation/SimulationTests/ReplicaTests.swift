@@ -183,9 +183,10 @@ import Workloads
         let yes = world.ask(kv, "state.mesh")
         let no = world.ask(plain, "state.mesh")
         world.run(for: .seconds(1))
-        #expect(world.sidecars[kv].answers[yes] == .address(MeshRange.original.stateEndpoint.address))
+        #expect(
+            world.sidecars[kv].answers[yes] == .address(VirtualAddressRange.original.stateEndpoint.address))
         #expect(world.sidecars[plain].answers[no] == .nameError)
-        #expect(world.sidecars[kv].listeners.contains(MeshRange.original.stateEndpoint))
-        #expect(!world.sidecars[plain].listeners.contains(MeshRange.original.stateEndpoint))
+        #expect(world.sidecars[kv].listeners.contains(VirtualAddressRange.original.stateEndpoint))
+        #expect(!world.sidecars[plain].listeners.contains(VirtualAddressRange.original.stateEndpoint))
     }
 }

@@ -55,7 +55,7 @@ package struct SimulatedDomain {
         lastSerial += 1
         let root = SimulatedDomain.root(bundle.trustDomain, key, serial: lastSerial, at: now)
         nextRootKey = key
-        bundle = try! bundle.successor(roots: bundle.roots + [root])
+        bundle = try! bundle.nextBundle(foundingRoots: bundle.roots + [root])
     }
 
     /// Stage 2: the issuer's certificate by the new root.
@@ -69,7 +69,7 @@ package struct SimulatedDomain {
     /// Stage 3: the new root alone.
     package mutating func removeRoot() {
         guard let key = nextRootKey else { return }
-        bundle = try! bundle.successor(roots: bundle.roots.filter { $0.signingKey == key.publicKey })
+        bundle = try! bundle.nextBundle(foundingRoots: bundle.roots.filter { $0.signingKey == key.publicKey })
         rootKey = key
         nextRootKey = nil
     }
@@ -114,7 +114,7 @@ package struct SimulatedDomain {
         contents.topics = [TopicName.service(workload)]
         if replicates {
             contents.topics += [TopicName.state(workload), TopicName.channels(workload.namespace)]
-            contents.replica = .init(group: ReplicaGroup.eventual(of: workload, in: bundle.id), slot: 0)
+            contents.replica = .init(group: ReplicaGroupID.eventual(of: workload, in: bundle.id), slot: 0)
         }
         let (issuerKey, issuer) = issuer(of: host, random: &random, at: now)
         return Credential(

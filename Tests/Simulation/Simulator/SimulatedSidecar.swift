@@ -23,7 +23,7 @@ package final class SimulatedSidecar {
     package var listeners: Set<Endpoint> = []
     /// The continuations of dials that found no listener.
     var heldDials: [HeldDialID: (World) -> Void] = [:]
-    package var answers: [QueryID: NameAnswer] = [:]
+    package var answers: [DNSQueryID: NameServiceAnswer] = [:]
     package var records: [FlowRecord] = []
     package var flows: [FlowHandle: SimulatedFlow] = [:]
     /// The addresses that the program has dialled.

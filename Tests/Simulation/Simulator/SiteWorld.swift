@@ -29,7 +29,7 @@ struct SiteWorld {
     }
 
     /// As `mesh apply` on a host that knows of no rival, as during a partition.
-    mutating func apply(_ name: WorkloadName, sites: [Site], published: [Publication], on host: Int) {
+    mutating func apply(_ name: WorkloadName, sites: [Site], published: [PortPublication], on host: Int) {
         var spec = WorkloadSpec(workload: name, configuration: [], source: "", directory: "/")
         (spec.placement.sites, spec.published) = (sites, published)
         spec.updateClaimTimes(after: orders[host][name]?.spec, wasStopped: false, at: clock)
@@ -53,8 +53,8 @@ struct SiteWorld {
 
     func tend(_ front: inout DomainFront, on host: Int) {
         let specs: [WorkloadSpec] = specs(on: host)
-        front.gateway = GatewayPlan.configuration(
-            for: specs, beside: specs.map(\.placement), after: front.gateway)
+        front.gateway = GatewayConfigBuilder.gatewayConfiguration(
+            for: specs, sites: specs.map(\.placement), current: front.gateway)
         var plan = SitePlan(specs.flatMap { SitePlan.Route.all(of: $0.workload, $0.placement, in: .domain) })
         plan.isWanted = true
         func refusal(_ plan: SitePlan) -> String? {

@@ -26,7 +26,7 @@ extension World {
         let id = HeldDialID(number: sidecars[index].lastFlow)
         sidecars[index].heldDials[id] = { done($0.connect(index, to: destination)) }
         let own = Endpoint(sidecars[index].core.ownAddress!, 39_999)
-        hand(.dialHeld(id, RefusedDial(source: own, destination: destination, .tcp)), to: index)
+        hand(.dialHeld(id, RefusedConnection(source: own, destination: destination, .tcp)), to: index)
     }
 
     /// Kills or revives the paths of all sessions between two sidecars, as a change of address does. New sessions still work.
@@ -49,10 +49,10 @@ extension World {
         }
     }
 
-    package func ask(_ index: Int, _ name: String, kind: NameQuestion.Kind = .a) -> QueryID {
+    package func ask(_ index: Int, _ name: String, kind: NameServiceQuery.Kind = .a) -> DNSQueryID {
         sidecars[index].lastQuery += 1
-        let query = QueryID(number: sidecars[index].lastQuery)
-        hand(.nameQuery(query, NameQuestion(kind: kind, name: name)), to: index)
+        let query = DNSQueryID(number: sidecars[index].lastQuery)
+        hand(.nameQuery(query, NameServiceQuery(kind: kind, name: name)), to: index)
         return query
     }
 

@@ -217,7 +217,9 @@ extension World {
         case .listen(let address, let port):
             note(index, "listen \(address) \(port)")
             sidecars[index].listeners.insert(Endpoint(address, port.port))
-            if Endpoint(address, port.port) == MeshRange.original.stateEndpoint { beginState(of: index) }
+            if Endpoint(address, port.port) == VirtualAddressRange.original.stateEndpoint {
+                beginState(of: index)
+            }
         case .unlisten(let address, let port):
             note(index, "unlisten \(address) \(port)")
             sidecars[index].listeners.remove(Endpoint(address, port.port))

@@ -21,8 +21,8 @@ extension Fixtures {
 
     var needs: [StartDependency] { [StartDependency(workload: database, condition: .healthy)] }
 
-    func publications() throws -> [Publication] {
-        try bareAndFull(Publication(port: ServicePort(8_080, .tcp), target: 80)) {
+    func publications() throws -> [PortPublication] {
+        try bareAndFull(PortPublication(port: ServicePort(8_080, .tcp), target: 80)) {
             $0.address = IPAddress(literal: "127.0.0.1")
             $0.from = [try IPNetwork(parsing: "127.0.0.0/8")]
             $0.header = .v2
@@ -33,7 +33,7 @@ extension Fixtures {
     }
 
     func schedules() throws -> [Schedule] {
-        bareAndFull(try with(Schedule()) { try $0.read("at=0 3 * * *") }) {
+        bareAndFull(try with(Schedule()) { try $0.parseSetting("at=0 3 * * *") }) {
             $0.zone = "UTC"
             $0.overlap = .replace
             $0.lateness = .seconds(60)
@@ -67,11 +67,11 @@ extension Fixtures {
         full.data.copies = 3
         full.data.epoch = 4
         full.data.takesOver = true
-        full.data.leaseOrigin = LeaseOrigin(host: "a", time: 6)
+        full.data.leaseOrigin = TakeoverLeaseIdentity(host: "a", time: 6)
         for text in [
             "to=/backups", "password=p", "at=0 4 * * *", "keep=3", "before=sync", "trial=files", "B2_X=y",
         ] {
-            try BackupSettings.read(text, into: &full.data.backup)
+            try BackupSettings.parseSetting(text, into: &full.data.backup)
         }
         full.data.backup?.keyID = "ab12"
         full.update = try schedules()[0]
@@ -87,7 +87,7 @@ extension Fixtures {
             $0.environment = ["A=1"]
             $0.directory = "/app"
             $0.volumes = [Volume(.named("data"), at: "/data")]
-            $0.devices = [try Device(parsing: "/dev/fuse")]
+            $0.devices = [try HostDevice(parsing: "/dev/fuse")]
             $0.hostName = "www"
             $0.capabilities = ["CHOWN"]
             $0.isReadOnly = true
@@ -140,7 +140,7 @@ extension Fixtures {
             $0.schedule = try schedules()[1]
             $0.readiness = .healthy
             $0.image = image
-            $0.names = [try ConfigurationGrammar.nameAlias("database=db", namespace: "shop")]
+            $0.names = [try ConfigurationGrammar.parseNameAlias("database=db", namespace: "shop")]
             $0.placement = try placementSettings()[1]
             $0.limits.memory = 1 << 25
             $0.limits.processors = 1_500
@@ -175,8 +175,8 @@ extension Fixtures {
             $0.schedule = try schedules()[1]
             $0.readiness = .check(checks[1])
             $0.checks = [
-                ProgramChecks(program: "main", health: checks[0], readiness: nil),
-                ProgramChecks(program: "side", health: nil, readiness: checks[0]),
+                ProgramHealthChecks(program: "main", health: checks[0], readiness: nil),
+                ProgramHealthChecks(program: "side", health: nil, readiness: checks[0]),
             ]
             $0.placement = try placementSettings()[2]
             $0.volumes = ["data"]

@@ -50,7 +50,7 @@ struct GoldenTests {
 
     @Test("a spec keeps its version, so an upgrade restarts nothing")
     func versions() throws {
-        let versions: [UInt64] = try samples.given.specs().map { $0.version(turn: 1) }
+        let versions: [UInt64] = try samples.given.specs().map { $0.versionHash(restartCount: 1) }
         #expect(versions == [6_038_217_709_228_576_932, 5_018_967_524_267_146_198])
     }
 

@@ -16,7 +16,7 @@ extension Samples {
             addresses: [.endpoint(given.endpoint)], bundle: given.grant.bundle, secret: given.secret,
             isForGuests: true)
         try add("guest-token", [token], write: { $0.encoded }, read: JoinToken.init(parsing:))
-        let request = TrustRequest(host: "pod", issuerKey: given.issuerKey.publicKey)
+        let request = IssuerCertificateRequest(host: "pod", issuerKey: given.issuerKey.publicKey)
         let issuer = try register.tokens[0].guestCertificateContents(
             request, to: "a", serial: 1, at: given.time
         ).signed(
@@ -53,7 +53,7 @@ extension Samples {
         try add(
             "guest-token-store", [GuestTokenStore(domain: given.grant.bundle.id)], write: { $0.encoded() },
             read: GuestTokenStore.init(canonical:))
-        let trustRequest = TrustRequest(host: "pod", issuerKey: given.issuerKey.publicKey).signed(
+        let trustRequest = IssuerCertificateRequest(host: "pod", issuerKey: given.issuerKey.publicKey).signed(
             by: given.issuerKey)
         let request = try GuestRequest(
             canonical: GuestRequest.encoded(trustRequest, at: given.time, signedBy: key))

@@ -138,13 +138,13 @@ extension Samples {
         try add(
             "saved-memory", memories, write: { $0.encoded() },
             read: { try SavedInstanceRecord.decodeList($0).memories.first })
-        let addresses = bareAndFull(VirtualAddresses(domain: given.bundle.id, own: given.web)) {
-            _ = $0.assign(given.database)
-            _ = $0.assign(given.database, version: VersionPrefix("1")!)
+        let addresses = bareAndFull(VirtualAddressTable(domain: given.bundle.id, own: given.web)) {
+            _ = $0.assignAddress(to: given.database)
+            _ = $0.assignAddress(to: given.database, version: VersionPrefix("1")!)
         }
         try add(
             "virtual-addresses", addresses, by: { $0.address(of: given.database) }, write: { $0.encoded() },
-            read: VirtualAddresses.init(canonical:))
+            read: VirtualAddressTable.init(canonical:))
     }
 
     mutating func addSessions() throws {
@@ -196,7 +196,7 @@ extension Samples {
         try addFrames("bundle-number", .bundle, [.bundle(3)])
         try addFrames(
             "instance", .instance,
-            [.instance(InstanceAddressInfo(InstanceTag(label: "2", salt: 1), listNames: ["all"]))])
+            [.instance(InstanceAddressInfo(InstanceAddressTag(label: "2", salt: 1), listNames: ["all"]))])
     }
 
     private mutating func addFrames(_ format: String, _ type: FrameType, _ frames: [ControlFrame]) throws {

@@ -131,7 +131,7 @@ extension Samples {
 
     mutating func addStatuses() throws {
         let given = given
-        let origin = LeaseOrigin(host: "a", time: 1)
+        let origin = TakeoverLeaseIdentity(host: "a", time: 1)
         let term = LeaseTerm(epoch: 2, holder: "b")
         let voters = LeaseVoters(hosts: ["a", "b", "c"], term: LeaseTerm(epoch: 1, holder: "a"), version: 3)
         let leases = bareAndFull(LeaseStatus(LeaseRecord(origin))) {
@@ -175,7 +175,9 @@ extension Samples {
             $0.details.instances = given.rows.map { InstanceStatus($0, at: given.time, after: nil) }
             $0.details.leases = [given.web: leases[0], given.database: leases[1]]
             $0.details.pressure = HostPressure(.memory, isAcute: true)
-            $0.details.ports = [GatewayPort(ports[0], result: nil), GatewayPort(ports[1], result: 98)]
+            $0.details.ports = [
+                GatewayPortStatus(ports[0], result: nil), GatewayPortStatus(ports[1], result: 98),
+            ]
         }
         try add("host-status", statuses)
         try add(

@@ -28,18 +28,18 @@ extension Samples {
             write: \.encoded, read: TrustBundle.init(canonical:))
         try add("trust-grant", [given.grant])
         try add(
-            "trust-request", [TrustRequest(host: "b", issuerKey: given.issuerKey.publicKey)],
-            write: { $0.signed(by: given.issuerKey) }, read: TrustRequest.init(canonical:))
+            "trust-request", [IssuerCertificateRequest(host: "b", issuerKey: given.issuerKey.publicKey)],
+            write: { $0.signed(by: given.issuerKey) }, read: IssuerCertificateRequest.init(canonical:))
         let key = given.operatorKey.publicKey
         try add(
             "policy-key-request",
             [
-                PolicyKeyRequest(domain: given.bundle.id, key: key),
-                PolicyKeyRequest(
+                OperatingKeyRequest(domain: given.bundle.id, key: key),
+                OperatingKeyRequest(
                     domain: given.bundle.id, key: key, host: given.issuerKey.publicKey, kind: .placement,
                     former: given.placement),
-            ], write: { $0.signed(by: given.operatorKey, on: given.issuerKey) },
-            read: PolicyKeyRequest.init(canonical:))
+            ], write: { $0.signed(by: given.operatorKey, hostIssuer: given.issuerKey) },
+            read: OperatingKeyRequest.init(canonical:))
         let request = IssuerRequest(
             subject: .host("a"), isNamed: true, instance: given.instance,
             staticKey: given.staticKey.publicKey, signingKey: given.leafKey.publicKey, workloadVersion: "1",
@@ -60,16 +60,16 @@ extension Samples {
             chain: given.chain, bundle: given.bundle, policyHead: given.head, discoveryKey: given.discoveryKey
         )
         try add("issuer-answer", [IssuerAnswer.refused("no"), .issued(issued)])
-        let grants = bareAndFull(IssuerGrant(userID: 1_000, workload: given.web)) {
+        let grants = bareAndFull(WorkloadNameGrant(userID: 1_000, workload: given.web)) {
             $0.executable = GrantedExecutable(digest: filled(1), interpreter: given.interpreter)
         }
         try add("issuer-grant", grants)
-        let instance = SavedRights.Instance(
+        let instance = SavedProcessRights.Instance(
             id: given.instance, workload: given.web, configurationHash: filled(1))
         try add(
             "saved-rights",
-            [SavedRights(processID: 1, startTime: 2, instances: [instance], grants: [grants[0]])],
-            write: \.lines, read: { try SavedRights.read(log: $0).rights.first })
+            [SavedProcessRights(processID: 1, startTime: 2, instances: [instance], grants: [grants[0]])],
+            write: \.lines, read: { try SavedProcessRights.replay(log: $0).rights.first })
         try add("saved-policy-head", [SavedPolicyHead(domain: given.bundle.id, head: given.head)])
     }
 
@@ -172,7 +172,7 @@ extension Samples {
                 try $0.signedWithoutValidation(by: given.operatorKey, certificate: certificate).encoded
             },
             read: { try SignedPolicy(canonical: $0).document })
-        let requests = try RequestRule.list(["GET /a/*"])
+        let requests = try RequestRule.parseList(["GET /a/*"])
         try add(
             "policy-with-requests",
             [with(document) { $0.requestRules = [with(rules[0]) { $0.requests = requests }] }],
@@ -195,7 +195,7 @@ extension Samples {
 
 extension TrustGrant: CanonicalFormat {}
 extension IssuerAnswer: CanonicalFormat {}
-extension IssuerGrant: CanonicalFormat {}
+extension WorkloadNameGrant: CanonicalFormat {}
 extension SavedPolicyHead: CanonicalFormat {}
 extension HostAdminRequest: CanonicalFormat {}
 extension HostAdminReply: CanonicalFormat {}

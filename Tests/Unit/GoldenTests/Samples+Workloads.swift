@@ -14,7 +14,7 @@ extension Samples {
         try add("spec", given.specs())
         var replicated = WorkloadSpec(workload: given.web, configuration: [], source: "s", directory: "/")
         replicated.addressing = .own(salt: 1, listNames: ["all"])
-        replicated.published = [try Publication(parsing: "7003:80,own-host")]
+        replicated.published = [try PortPublication(parsing: "7003:80,own-host")]
         try add(
             "spec-with-addresses", [replicated], write: { $0.encoded() }, read: WorkloadSpec.init(canonical:))
         try add(
@@ -30,21 +30,21 @@ extension Samples {
             "config-balanced-by-connection",
             [with(inspected) { $0.portsBalancedByConnection = Set($0.serves) }])
         try add("spec-with-wide-syntax", [with(given.specs()[0]) { $0.needsWideSyntax = true }])
-        let project = ProjectIdentity(
+        let project = ComposeProjectIdentity(
             namespace: "n101", name: "current", writtenName: "101", followsLinks: true)
-        try add("project-identity", [project], item: \.item, read: ProjectIdentity.init)
+        try add("project-identity", [project], item: \.item, read: ComposeProjectIdentity.init)
         let composed = try with(given.specs()[0]) {
             $0.composeOrigin = ComposeOrigin(
                 project: project, services: [.init(name: "web_app", containerName: "www")])
             $0.fileOrigins = [
-                FileOrigin(program: "", target: "/a", path: "/srv/a", confinement: "/srv", host: "a")
+                EmbeddedFileSource(program: "", target: "/a", path: "/srv/a", confinement: "/srv", host: "a")
             ]
         }
         try add("spec-with-compose-origin", [composed])
         try add("placement-settings", given.placementSettings(), item: \.item, read: PlacementSettings.init)
         try add(
             "launch-flags", bareAndFull(LaunchFlags()) { $0.givesCommand = true },
-            write: { $0.encoded(of: given.web) }, read: LaunchFlags.init(canonical:))
+            write: { $0.encoded(for: given.web) }, read: LaunchFlags.init(canonical:))
         let images = bareAndFull(StoredImage(name: "web:1", digest: "sha256:" + filled(1).hex)) {
             $0.entrypoint = ["init"]
             $0.command = ["serve"]
@@ -62,7 +62,7 @@ extension Samples {
             $0.hasOneOwner = true
         }
         try add("stored-image", images)
-        let edits = bareAndFull(DeviceEdits()) {
+        let edits = bareAndFull(CDIContainerEdits()) {
             $0.nodes = [.init("a", at: "b")]
             $0.readOnlyMounts = [.init("c", at: "d")]
             $0.writableMounts = [.init("e", at: "f")]
@@ -79,8 +79,8 @@ extension Samples {
     mutating func addLaunches() throws {
         let given = given
         let ports = try given.publications()
-        let network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
-        let start = SidecarStart(
+        let network = SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false)
+        let start = SidecarStartParameters(
             configuration: [1], instance: given.instance, incarnation: 2, runtimeDirectory: "/run",
             stateDirectory: "/var", configDirectory: "/etc", executableDigest: nil, configurationPath: nil,
             joins: true, logsToStandardError: false, executable: "/bin/web")
@@ -103,8 +103,8 @@ extension Samples {
         ]
         try add("sidecar-message", toLauncher)
         try add(
-            "exit-notice", [ExitNotice(waitStatus: 768)], write: { $0.encoded() },
-            read: ExitNotice.init(canonical:))
+            "exit-notice", [ProgramExitNotice(waitStatus: 768)], write: { $0.encoded() },
+            read: ProgramExitNotice.init(canonical:))
         try add(
             "builder-report",
             [BuilderReport.network(network), .dials, .packets, .initial(processID: 1), .failed("f")],
@@ -136,21 +136,22 @@ extension Samples {
             "program-request", [ProgramControlMessage.begin, .signal(15, toGroup: true), .follow("main")])
         try add(
             "program-report",
-            [ProgramReport.notStarted(what: "what", fix: "fix", exitCode: 127), .ended(waitStatus: 256)])
+            [ProgramExecResult.notStarted(what: "what", fix: "fix", exitCode: 127), .ended(waitStatus: 256)])
         let standing = ProgramStatus(
             name: "main", isRunning: true, startsAgain: false, since: 1, restarts: 2, lastEnd: nil)
         try add(
-            "program-standings", [bareAndFull(standing) { $0.lastEnd = 256 }], write: ProgramStatus.encoded,
-            read: ProgramStatus.read)
+            "program-standings", [bareAndFull(standing) { $0.lastEnd = 256 }],
+            write: ProgramStatus.encodeList,
+            read: ProgramStatus.decodeList)
     }
 }
 
 extension WorkloadConfiguration: CanonicalFormat {}
 extension WorkloadSpec: CanonicalFormat {}
 extension StoredImage: CanonicalFormat {}
-extension DeviceEdits: CanonicalFormat {}
+extension CDIContainerEdits: CanonicalFormat {}
 extension LauncherMessage: CanonicalFormat {}
 extension SidecarMessage: CanonicalFormat {}
 extension ProgramExecRequest: CanonicalFormat {}
 extension ProgramControlMessage: CanonicalFormat {}
-extension ProgramReport: CanonicalFormat {}
+extension ProgramExecResult: CanonicalFormat {}

@@ -82,19 +82,21 @@ struct GuestInputTests {
                 "127.0.0.2:5433:default/db:5433",
             ])
         #expect(
-            BesideMode.describeCallAddresses(of: made).map { $0.contains("0.0.0.0") } == [
+            StandaloneSidecarMode.describeCalleeAddresses(of: made).map { $0.contains("0.0.0.0") } == [
                 false, false, true, false,
             ])
         var again = made
-        BesideMode.addCallAddresses(to: &again)
+        StandaloneSidecarMode.assignCalleeAddresses(in: &again)
         #expect(again == made)
         let moved = try configuration("--name web --call db:1 --call cache:2 --publish 127.0.0.9:3:db:1")
         #expect(moved.publish.last?.spelling == "127.0.0.3:2:default/cache:2")
         let first = try configuration("--name web --call db:1")
-        try BesideMode.checkReload(
+        try StandaloneSidecarMode.checkReload(
             from: first, to: try configuration("--name web --call db:1 --call cache:1"))
         let shifted = try configuration("--name web --call cache:1 --call db:1")
-        #expect(throws: ConfigurationError.self) { try BesideMode.checkReload(from: first, to: shifted) }
+        #expect(throws: ConfigurationError.self) {
+            try StandaloneSidecarMode.checkReload(from: first, to: shifted)
+        }
     }
 
     @Test("an error names its cause, and no part of the token")

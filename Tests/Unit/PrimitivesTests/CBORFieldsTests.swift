@@ -30,9 +30,9 @@ struct CBORFieldsTests {
 
     @Test("a message's fields follow its kind")
     func messages() throws {
-        let (kind, fields) = try CBORFields.message(.array([.unsigned(7), .text("a")]))
+        let (kind, fields) = try CBORFields.decodeMessage(.array([.unsigned(7), .text("a")]))
         #expect(kind == 7 && fields.elements == [.text("a")])
-        #expect(refusal { try CBORFields.message(.array([])) } == "message")
+        #expect(refusal { try CBORFields.decodeMessage(.array([])) } == "message")
     }
 
     @Test("each limit holds at its value and one past it", arguments: [0, 1])
@@ -44,10 +44,10 @@ struct CBORFieldsTests {
         let refusals: [String?] = [
             refusal { try CBORFields(array: list, of: "row", count: 2) },
             refusal { try CBORFields(array: .array([]), of: "row", atLeast: excess) },
-            refusal { try CBORFields.message([0x81, 1], of: "row", maximum: 2 - excess) },
+            refusal { try CBORFields.decodeMessage([0x81, 1], of: "row", maximum: 2 - excess) },
             refusal { try fields(.unsigned(5 + past)).unsigned(0, in: 1...5) },
             refusal { try fields(.unsigned(4 + past)).unsigned(0, below: 5) },
-            refusal { try fields(.unsigned(0xFFFF_FFFF + past)).bitPattern(0) },
+            refusal { try fields(.unsigned(0xFFFF_FFFF + past)).int32FromBitPattern(0) },
             refusal { try fields(.unsigned(65_535 + past)).port(0) },
             refusal { try fields(.unsigned(1 - past)).port(0) },
             refusal { try fields(.unsigned(WallTime.millisecondsMaximum + past)).wallTime(0) },
@@ -56,7 +56,7 @@ struct CBORFieldsTests {
             refusal { try fields(.bytes(bytes)).bytes(0, maximum: 2) },
             refusal { try fields(list).byteStrings(0, count: 2) },
             refusal { try fields(.byteStrings([bytes])).byteStrings(0, bytes: 2) },
-            refusal { try fields(map).members(0, atMost: 2, as: \.asBool) },
+            refusal { try fields(map).textKeyedMap(0, atMost: 2, as: \.asBool) },
         ]
         #expect(refusals == refusals.map { _ in excess == 0 ? nil : "row" })
     }

@@ -39,8 +39,8 @@ import Testing
         let head = Array(("GET / HTTP/1.1" + emptyLine).utf8)
         let body = Array("a\r\n\r\nb".utf8)
         for cut in 0..<head.count {
-            #expect(HTTPMessageHead.split(Array(head[..<cut])) == nil)
-            let parts = HTTPMessageHead.split(head + body, searched: cut)
+            #expect(HTTPMessageHead.splitAtEmptyLine(Array(head[..<cut])) == nil)
+            let parts = HTTPMessageHead.splitAtEmptyLine(head + body, alreadyScanned: cut)
             #expect(parts?.lines == Array("GET / HTTP/1.1".utf8) && parts?.rest == body[...])
         }
     }
@@ -57,7 +57,7 @@ import Testing
     private static let property: Mutations.Property = (
         "http-head",
         { bytes in
-            let parts = HTTPMessageHead.split(bytes)
+            let parts = HTTPMessageHead.splitAtEmptyLine(bytes)
             if let parts {
                 precondition([2, 4].contains(bytes.count - parts.lines.count - parts.rest.count))
             }

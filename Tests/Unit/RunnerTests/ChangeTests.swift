@@ -42,7 +42,7 @@ import Workloads
         host.apply(web)
         for round in 0..<5 as Range<UInt64> {
             // Longer than a program that has started well, and shorter than one that has shown that it works.
-            host.run(for: WorkloadSpec.RestartPolicy.restartDelay(after: max(1, round)) + .seconds(4))
+            host.run(for: WorkloadSpec.RestartPolicy.restartDelay(afterFailures: max(1, round)) + .seconds(4))
             host.end(first, .exited(code: 3, said: "no config"))
             #expect(host.running(web) == [1, 1])
             guard case .failed(let instance) = host.progress(web).state else { throw Failure() }
@@ -97,7 +97,8 @@ import Workloads
         var (host, web) = try running()
         let before = host.supervisor.instances(of: web.workload)
         for entry in before {
-            let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: web.version(turn: 0))
+            let placement = InstanceSupervisor.Placement(
+                .host, epoch: 1, version: web.versionHash(restartCount: 0))
             _ = host.supervisor.update(entry.slot, to: web, by: placement, at: host.now)
         }
         web.source = "/another.yaml"

@@ -93,10 +93,15 @@ struct JobRunTests {
         live.configuration = [2]
         again.configuration = []
         again.addSalt([1])
-        #expect(live.runID(turn: 0) == spec.runID(turn: 0) && live.version(turn: 0) != spec.version(turn: 0))
         #expect(
-            Set([spec.runID(turn: 0), spec.runID(turn: 1), again.runID(turn: 0), job(.always).runID(turn: 0)])
-                .count == 4)
+            live.jobRunID(turn: 0) == spec.jobRunID(turn: 0)
+                && live.versionHash(restartCount: 0) != spec.versionHash(restartCount: 0))
+        #expect(
+            Set([
+                spec.jobRunID(turn: 0), spec.jobRunID(turn: 1), again.jobRunID(turn: 0),
+                job(.always).jobRunID(turn: 0),
+            ])
+            .count == 4)
     }
 
     @Test(
@@ -141,7 +146,7 @@ struct JobRunTests {
     @Test("a scheduled run that another host has made isn't repeated, unless that host's clock was far ahead")
     func schedule() throws {
         var schedule = Schedule()
-        try schedule.read("@every 60s")
+        try schedule.parseSetting("@every 60s")
         for (followed, due) in [(wall + .seconds(60), [WorkloadName]()), (wall + .seconds(9_000), [name])] {
             var timetable = Timetable()
             timetable.setSchedule(schedule, of: name, at: wall) { _, _ in 0 }

@@ -21,7 +21,7 @@ struct LoneHost {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: name), configuration: [1],
             source: "/a.yaml", directory: "/")
-        spec.needs = try needs.map { try ConfigurationGrammar.startDependency($0, namespace: "default") }
+        spec.needs = try needs.map { try ConfigurationGrammar.parseStartDependency($0, namespace: "default") }
         spec.placement.count = .number(instances)
         return spec
     }
@@ -30,7 +30,8 @@ struct LoneHost {
         for spec in applied {
             specs[spec.workload] = spec
             var placed = PlacedSpec(
-                workload: spec.workload, version: spec.version(turn: 0), placement: spec.placement)
+                workload: spec.workload, version: spec.versionHash(restartCount: 0), placement: spec.placement
+            )
             placed.needs = spec.needs
             placer.update(placed, isNew: true)
         }

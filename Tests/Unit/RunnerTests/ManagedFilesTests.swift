@@ -26,7 +26,7 @@ import Workloads
         spec.environment = ["A=1", "B="]
         spec.inheritedEnvironment = ["PATH=/bin"]
         spec.stopTimeout = .seconds(7)
-        let step = PreLaunchSetup.Step(words: ["a", "b"], mayFail: true, isPrivileged: false)
+        let step = PreLaunchSetup.SetupCommand(words: ["a", "b"], mayFail: true, isPrivileged: false)
         spec.preparation.steps = [step]
         spec.preparation.laterSteps = [step, step]
         spec.preparation.limits = [.init(resource: 7, soft: 1, hard: .max)]

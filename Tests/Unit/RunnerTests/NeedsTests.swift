@@ -101,7 +101,8 @@ import Workloads
         var host = LoneHost()
         var job = try LoneHost.spec("job")
         job.restart = .onFailure
-        let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: job.version(turn: 0))
+        let placement = InstanceSupervisor.Placement(
+            .host, epoch: 1, version: job.versionHash(restartCount: 0))
         _ = host.supervisor.adopt(
             job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
         host.apply(job)

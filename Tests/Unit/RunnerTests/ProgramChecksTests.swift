@@ -21,8 +21,8 @@ import Workloads
         var spec = InstanceSupervisorTests.spec()
         spec.readiness = .programs
         spec.checks = [
-            ProgramChecks(program: "page", health: check(1), readiness: check(2)),
-            ProgramChecks(program: "queue", health: nil, readiness: check(3)),
+            ProgramHealthChecks(program: "page", health: check(1), readiness: check(2)),
+            ProgramHealthChecks(program: "queue", health: nil, readiness: check(3)),
         ]
         var supervisor = InstanceSupervisor()
         _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: begin)

@@ -52,7 +52,9 @@ import Workloads
     func labels() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
         var spec = InstanceSupervisorTests.spec()
-        spec.placement.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.hostConstraint($0) }
+        spec.placement.conditions = try ["disk=ssd", "b"].map {
+            try ConfigurationGrammar.parseHostConstraint($0)
+        }
         let placing = PlacementContext(own: paths) { Issue.record("\($0)") }
         try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)
         #expect(placing.works[spec.workload]?.placement.conditions == [])

@@ -10,7 +10,7 @@ import Workloads
 
     private static func spec(_ overlap: Schedule.OverlapPolicy) throws -> WorkloadSpec {
         var spec = InstanceSupervisorTests.spec()
-        try spec.schedule.read("@hourly")
+        try spec.schedule.parseSetting("@hourly")
         spec.schedule.overlap = overlap
         return spec
     }

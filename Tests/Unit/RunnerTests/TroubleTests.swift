@@ -39,7 +39,7 @@ struct TroubleTests {
     @Test("a backup is late an hour after its time, or once it has failed")
     func backups() throws {
         var (settings, state) = (BackupSettings(), VolumeRecord.BackupStatus())
-        try settings.schedule.read("@every 6h")
+        try settings.schedule.parseSetting("@every 6h")
         let made = WallTime(seconds: 1_800_000_000)
         let limit = made + .seconds(6 * 3_600) + Limits.backupDelayMaximum
         #expect(state.problemDescription(settings, appliedAt: made, at: made) == nil)

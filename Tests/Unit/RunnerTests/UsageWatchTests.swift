@@ -9,9 +9,9 @@ import Testing
     @Test("the kernel's line is read behind the last bracket, and with ended children")
     func status() {
         let line = "7 (a) b) c) S 1 7 7 0 -1 4194304 9 8 0 0 100 20 3 4 20 0 1 0 55"
-        #expect(ProcessUsage.ticks(ofStatus: Array(line.utf8)) == 127)
-        #expect(ProcessUsage.ticks(ofStatus: Array("7 (a".utf8)) == 0)
-        #expect(ProcessUsage.ticks(ofStatus: []) == 0)
+        #expect(ProcessUsage.cpuTicks(fromProcStat: Array(line.utf8)) == 127)
+        #expect(ProcessUsage.cpuTicks(fromProcStat: Array("7 (a".utf8)) == 0)
+        #expect(ProcessUsage.cpuTicks(fromProcStat: []) == 0)
     }
 
     @Test("usage is averaged over the last seconds, and resets with a new process")

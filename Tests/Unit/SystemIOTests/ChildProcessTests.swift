@@ -7,15 +7,17 @@ struct ChildProcessTests {
     @Test("a run gives the wait status, and a missing program an errno")
     func run() {
         #expect(ChildProcess(["sh", "-c", "exit 3"]).run() == 0x300)
-        let output = ChildProcess(["/nonexistent/program"]).output(upTo: 1)
+        let output = ChildProcess(["/nonexistent/program"]).runCapturingOutput(upTo: 1)
         let code: Int32 = errno
         #expect(output == nil && code == ENOENT)
     }
 
     @Test("output ends at its limit, though the program would go on")
     func output() {
-        #expect(ChildProcess(["echo", "a"]).output(upTo: 3)?.bytes == [97, 10])
-        #expect(ChildProcess(["yes"], descriptors: [.null(2)]).output(upTo: 200_000)?.bytes.count == 200_000)
+        #expect(ChildProcess(["echo", "a"]).runCapturingOutput(upTo: 3)?.bytes == [97, 10])
+        #expect(
+            ChildProcess(["yes"], descriptors: [.null(2)]).runCapturingOutput(upTo: 200_000)?.bytes.count
+                == 200_000)
     }
 
     @Test("a program reads a pipe until the caller closes it")
@@ -25,7 +27,7 @@ struct ChildProcessTests {
         #expect(ChildProcess.reapIfEnded(child.process) == nil)
         close(child.pipe)
         #expect(ChildProcess.wait(for: child.process) == 0x700)
-        #expect(ChildProcess.wait(for: child.process, unknown: -1) == -1)
+        #expect(ChildProcess.wait(for: child.process, statusIfNoChild: -1) == -1)
     }
 
     @Test("a program that has stalled is killed")

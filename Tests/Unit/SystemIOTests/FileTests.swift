@@ -60,7 +60,7 @@ final class FileTests {
         #expect(throws: FileError.self) { try FileBytes.replace(self.top + "/a", with: [2]) { _ in false } }
         try Directory.makePrivate(top + "/b")
         #expect(throws: FileError.self) { try FileBytes.replace(self.top + "/b", with: [2]) }
-        #expect(FileBytes.read(top + "/a") == [1] && FileBytes.names(in: top) == ["a", "b"])
+        #expect(FileBytes.read(top + "/a") == [1] && FileBytes.entryNames(inDirectory: top) == ["a", "b"])
     }
 
     @Test("a replacement during another one leaves that one's draft alone")
@@ -68,7 +68,7 @@ final class FileTests {
         try FileBytes.replace(top + "/a", with: [1, 1]) { _ in
             (try? FileBytes.replace(top + "/a", with: [2])) != nil && FileBytes.read(top + "/a") == [2]
         }
-        #expect(FileBytes.read(top + "/a") == [1, 1] && FileBytes.names(in: top) == ["a"])
+        #expect(FileBytes.read(top + "/a") == [1, 1] && FileBytes.entryNames(inDirectory: top) == ["a"])
     }
 
     @Test("concurrent replacements all succeed, and a reader never finds a partial file")
@@ -85,14 +85,14 @@ final class FileTests {
             }
             try await group.waitForAll()
         }
-        #expect(FileBytes.names(in: top) == ["a"])
+        #expect(FileBytes.entryNames(inDirectory: top) == ["a"])
     }
 
     @Test("a draft that a crash has left is removed, and a directory of that name is reported")
     func abandonedDraft() throws {
         try FileBytes.create(top + "/a.new", with: [1], mode: 0o644)
         try FileBytes.replace(top + "/a", with: [2])
-        #expect(FileBytes.names(in: top) == ["a"] && status("a").st_mode == S_IFREG | 0o600)
+        #expect(FileBytes.entryNames(inDirectory: top) == ["a"] && status("a").st_mode == S_IFREG | 0o600)
         try Directory.makePrivate(top + "/a.new")
         let error = #expect(throws: FileError.self) { try FileBytes.replace(self.top + "/a", with: [3]) }
         #expect(error?.path == top + "/a.new" && error?.code == EEXIST)
@@ -100,11 +100,11 @@ final class FileTests {
 
     @Test("an update of one byte needs no new file, and one of two is a replacement")
     func update() throws {
-        try FileBytes.update(top + "/a", with: [1, 1], isDurable: false)
+        try FileBytes.updateIfChanged(top + "/a", with: [1, 1], isDurable: false)
         let inode: ino_t = status("a").st_ino
-        try FileBytes.update(top + "/a", with: [1, 2], isDurable: false)
+        try FileBytes.updateIfChanged(top + "/a", with: [1, 2], isDurable: false)
         #expect(status("a").st_ino == inode && FileBytes.read(top + "/a") == [1, 2])
-        try FileBytes.update(top + "/a", with: [3, 3], isDurable: false)
+        try FileBytes.updateIfChanged(top + "/a", with: [3, 3], isDurable: false)
         #expect(status("a").st_ino != inode && FileBytes.read(top + "/a") == [3, 3])
     }
 

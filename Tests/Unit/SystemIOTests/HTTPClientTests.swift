@@ -11,7 +11,9 @@ import Testing
     func hanging() throws {
         let pairs = [try ConnectedPair(), try ConnectedPair()]
         pairs[1].feed(response)
-        let calls = HTTPClient.run(pairs.map { HTTPClient.Call(request, on: $0.near) }, milliseconds: 1_000) {
+        let calls = HTTPClient.performConcurrently(
+            pairs.map { HTTPClient.PendingHTTPRequest(request, on: $0.near) }, milliseconds: 1_000
+        ) {
             $0 == response
         }
         #expect(calls.map(\.received) == [[], response] && calls.map(\.hasEnded) == [false, false])
@@ -23,7 +25,8 @@ import Testing
         let pair = try ConnectedPair()
         pair.feed(response)
         let long = request + [UInt8](repeating: 0, count: 16 << 20)
-        let received = HTTPClient.call(long, on: pair.near, milliseconds: nil) { $0 == response }.received
+        let received = HTTPClient.sendRequest(long, on: pair.near, milliseconds: nil) { $0 == response }
+            .received
         #expect(received == response)
     }
 
@@ -32,7 +35,7 @@ import Testing
         let pair = try ConnectedPair()
         pair.feed(response)
         pair.hangUp()
-        let call = HTTPClient.call(request, on: pair.near, milliseconds: nil) { _ in false }
+        let call = HTTPClient.sendRequest(request, on: pair.near, milliseconds: nil) { _ in false }
         #expect(call.received == response && call.hasEnded && call.sendFailure == EPIPE)
     }
 

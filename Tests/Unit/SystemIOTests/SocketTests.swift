@@ -127,12 +127,12 @@ final class ConnectedPair {
             }
             return bytes
         }
-        let found = try ResolvedAddress.all(of: text, port: 258, isNumeric: true)
+        let found = try ResolvedAddress.resolveAll(of: text, port: 258, isNumeric: true)
         let endpoint = try #require(found.first?.endpoint)
         #expect(endpoint.address.description == text && endpoint.port == 258)
         #expect(found.map { bytes($0) } == [bytes(endpoint)])
         #expect(throws: ResolvedAddress.Failure.self) {
-            try ResolvedAddress.all(of: "localhost", isNumeric: true)
+            try ResolvedAddress.resolveAll(of: "localhost", isNumeric: true)
         }
     }
 
@@ -145,6 +145,6 @@ final class ConnectedPair {
         #expect(Poll.wait(for: &sources) == .ready)
         #expect(sources.map(\.isReady) == [false, false, true])
         #expect(Poll.hasInput(pair.near) && !Poll.hasInput(pair.far))
-        #expect(Poll.events(of: .output(pair.near)) == POLLOUT)
+        #expect(Poll.pendingEvents(of: .output(pair.near)) == POLLOUT)
     }
 }

@@ -49,9 +49,10 @@ struct FrozenOrderTests {
 
     @Test("only volumes whose names and layout mesh itself produces count as generated")
     func generated() {
-        let directory = "configmap-web" + GeneratedVolume.suffix(of: ["a.conf", "b/c.conf"])
+        let directory = "configmap-web" + GeneratedVolume.nameSuffix(forFiles: ["a.conf", "b/c.conf"])
         let own = [
-            [GeneratedVolume.name(ofFile: "/etc/a")], ["secrets.key"], ["configs.a.web"], ["secret-tls.key"],
+            [GeneratedVolume.volumeName(forFile: "/etc/a")], ["secrets.key"], ["configs.a.web"],
+            ["secret-tls.key"],
             [directory + "/b/c.conf", directory + "/a.conf"],
         ]
         let users = [
@@ -104,10 +105,12 @@ struct FrozenOrderTests {
     @Test("warnings are stored with an order, and change no version")
     func warnings() throws {
         var spec = try reader()
-        let version = spec.version(turn: 0)
+        let version = spec.versionHash(restartCount: 0)
         spec.ignoredSettings = [
             ConfigurationError("one", fix: "two"), ConfigurationError("three", fix: "four"),
         ]
-        #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)
+        #expect(
+            try WorkloadSpec(canonical: spec.encoded()) == spec
+                && spec.versionHash(restartCount: 0) == version)
     }
 }

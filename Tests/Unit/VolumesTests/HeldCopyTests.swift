@@ -72,7 +72,7 @@ struct HeldCopyTests {
         #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [scene.copy])
 
         let taken = SnapshotStore.directory(.taken, of: record.volumes, in: scene.paths)
-        try #require(Durable.rename(scene.copy, to: taken))
+        try #require(DurableFileOperations.rename(scene.copy, to: taken))
         #expect(StoredVolumeCopy.abandonedDirectories(besides: [record], scene.paths, at: later).isEmpty)
         #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [taken])
     }
@@ -111,9 +111,11 @@ struct HeldCopyTests {
         try scene.send()
         #expect(try scene.copied() == scene.original())
         for part in ["/pages", "/files"] {
-            #expect(FileBytes.names(in: scene.copy + part) == FileBytes.names(in: scene.snapshot + part))
+            #expect(
+                FileBytes.entryNames(inDirectory: scene.copy + part)
+                    == FileBytes.entryNames(inDirectory: scene.snapshot + part))
         }
-        #expect(FileBytes.names(in: scene.copy + "/files").count == 1_998)
+        #expect(FileBytes.entryNames(inDirectory: scene.copy + "/files").count == 1_998)
     }
 
     @Test("progress is told after two seconds, then more rarely, and at least each minute")
@@ -134,7 +136,7 @@ struct HeldCopyTests {
         let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2])
         try scene.send()
-        for name in FileBytes.names(in: scene.copy + "/pages") {
+        for name in FileBytes.entryNames(inDirectory: scene.copy + "/pages") {
             try FileBytes.overwrite("\(scene.copy)/pages/\(name)", with: [0])
         }
         #expect(throws: CommandError.self) { try scene.copied() }

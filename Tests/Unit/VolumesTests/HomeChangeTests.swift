@@ -32,7 +32,9 @@ struct HomeChangeTests {
 
     @Test("a lease keeps its origin through all later orders, and another home gets another epoch")
     func origin() throws {
-        #expect(try sent(try spec(home: "a", takesOver: false), after: nil).placement.data == DataSettings())
+        #expect(
+            try sent(try spec(home: "a", takesOver: false), after: nil).placement.data == VolumeDataSettings()
+        )
         let first = try sent(try spec(home: "a"), after: nil)
         #expect(first.placement.data.lease?.host == "a")
         let off = try sent(try spec(home: "b", takesOver: false), after: first)
@@ -40,7 +42,7 @@ struct HomeChangeTests {
         #expect(
             try sent(try spec(home: "b", epoch: 1), after: off).placement.data.lease
                 == first.placement.data.lease)
-        #expect(first.version(turn: 0) == off.version(turn: 0))
+        #expect(first.versionHash(restartCount: 0) == off.versionHash(restartCount: 0))
     }
 
     @Test("a former home retires a restored backup only once the data has a later epoch")

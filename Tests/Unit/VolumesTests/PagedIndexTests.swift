@@ -43,7 +43,7 @@ struct PagedIndexTests {
             #expect(changed == (0..<800).filter { before[$0] != model[$0] })
             for path in dropped { unlink(path) }
             guard round % 5 == 4 else { continue }
-            let pages = FileBytes.names(in: scene.snapshot + "/pages")
+            let pages = FileBytes.entryNames(inDirectory: scene.snapshot + "/pages")
             let again = PagedIndex(in: scene.snapshot)
             for (id, named) in model { again.set(id, to: named) }
             _ = try again.flush()

@@ -9,11 +9,13 @@ import Testing
 struct PauseSettingTests {
     @Test("pause: takes one second to ten minutes, and travels in the order")
     func limits() throws {
-        var settings = DataSettings()
-        settings.pauseSeconds = try DataSettings.pauseSeconds("10m")
-        #expect(try DataSettings(settings.item).pauseSeconds == 600 && DataSettings.pauseSeconds("1s") == 1)
+        var settings = VolumeDataSettings()
+        settings.pauseSeconds = try VolumeDataSettings.parsePauseSeconds("10m")
+        #expect(
+            try VolumeDataSettings(settings.item).pauseSeconds == 600
+                && VolumeDataSettings.parsePauseSeconds("1s") == 1)
         for text in ["999ms", "601s", "soon"] {
-            #expect(throws: ConfigurationError.self) { try DataSettings.pauseSeconds(text) }
+            #expect(throws: ConfigurationError.self) { try VolumeDataSettings.parsePauseSeconds(text) }
         }
     }
 

@@ -62,7 +62,8 @@ private final class WatchedVolume {
         try check.save()
         return check.tree.index.digest == scan.tree.index.digest
             && ["/files", "/pages"].allSatisfy {
-                FileBytes.names(in: other + $0) == FileBytes.names(in: scene.snapshot + $0)
+                FileBytes.entryNames(inDirectory: other + $0)
+                    == FileBytes.entryNames(inDirectory: scene.snapshot + $0)
             }
             && index.nodes.filter(\.value.isFile).keys.allSatisfy {
                 FileBytes.read(SnapshotStore.file($0, in: other))
@@ -231,7 +232,7 @@ struct WatchedScanTests {
     @Test("events that overflow the kernel's queue lead to a pass over everything")
     func overflow() throws {
         let volume = try filled()
-        let limit = FileBytes.text("/proc/sys/fs/inotify/max_queued_events").flatMap {
+        let limit = FileBytes.readText("/proc/sys/fs/inotify/max_queued_events").flatMap {
             Int($0.filter(\.isNumber))
         }
         let names = [volume["a/1"], volume["a/2"]]
@@ -359,6 +360,8 @@ struct BusyFileTests {
         try volume.scan.save()
         #expect(FileBytes.read(copy) == paused)
         try volume.pass()
-        #expect(try volume.isExact() && !FileBytes.names(in: volume.scene.snapshot).contains("clone"))
+        #expect(
+            try volume.isExact()
+                && !FileBytes.entryNames(inDirectory: volume.scene.snapshot).contains("clone"))
     }
 }

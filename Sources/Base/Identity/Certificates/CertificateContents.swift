@@ -19,7 +19,7 @@ package struct CertificateContents: Hashable, Sendable {
     }
 
     /// The digest of the executable, and who attests to it.
-    package struct Executable: Hashable, Sendable {
+    package struct AttestedExecutable: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
             /// The digest is self-reported by the sidecar.
             case own = 0
@@ -41,7 +41,7 @@ package struct CertificateContents: Hashable, Sendable {
     }
 
     /// The right to hold a replica of the identity's state.
-    package struct Replica: Hashable, Sendable {
+    package struct ReplicaAssignment: Hashable, Sendable {
         /// The replica group's 16-byte id, which all replicas of the group share.
         package var group: [UInt8]
         package var slot: UInt32
@@ -71,8 +71,8 @@ package struct CertificateContents: Hashable, Sendable {
     package var labels: [String: String] = [:]
     /// The names of the topics on which the subject may announce itself.
     package var topics: [String] = []
-    package var replica: Replica?
-    package var executable: Executable?
+    package var replica: ReplicaAssignment?
+    package var executable: AttestedExecutable?
     /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
     /// In a policy or operator key's certificate, the key ID of the issuer on the key's host. Revoking that issuer revokes this
@@ -115,7 +115,7 @@ package struct CertificateContents: Hashable, Sendable {
 // MARK: - Encoding
 
 extension CertificateContents {
-    private enum Key {
+    private enum FieldKey {
         static let kind: UInt64 = 2
         static let subject: UInt64 = 3
         static let instance: UInt64 = 4
@@ -140,43 +140,43 @@ extension CertificateContents {
     /// Returns the canonical encoding that is signed. Empty and absent values are omitted.
     func encodedBody() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
-        written.known[Key.kind] = .unsigned(kind.rawValue)
-        written.known[Key.subject] = .text(identity?.description ?? "spiffe://\(trustDomain)")
-        written.known[Key.instance] = instance.map { .bytes($0.bytes) }
-        written.known[Key.staticKey] = staticKey.map { .bytes($0.bytes) }
-        written.known[Key.signingKey] = .bytes(signingKey.bytes)
-        written.known[Key.notBefore] = notBefore.item
-        written.known[Key.notAfter] = notAfter.item
-        written.known[Key.serial] = .unsigned(serial)
-        written.known[Key.issuerKeyID] = .bytes(issuerKeyID)
+        written.known[FieldKey.kind] = .unsigned(kind.rawValue)
+        written.known[FieldKey.subject] = .text(identity?.description ?? "spiffe://\(trustDomain)")
+        written.known[FieldKey.instance] = instance.map { .bytes($0.bytes) }
+        written.known[FieldKey.staticKey] = staticKey.map { .bytes($0.bytes) }
+        written.known[FieldKey.signingKey] = .bytes(signingKey.bytes)
+        written.known[FieldKey.notBefore] = notBefore.item
+        written.known[FieldKey.notAfter] = notAfter.item
+        written.known[FieldKey.serial] = .unsigned(serial)
+        written.known[FieldKey.issuerKeyID] = .bytes(issuerKeyID)
         writeOptionalFields(&written.known)
         return written.encoded()
     }
 
     private func writeOptionalFields(_ fields: inout CBORFields) {
-        fields[Key.workloadVersion] = workloadVersion.isEmpty ? nil : .text(workloadVersion)
-        fields[Key.labels] =
-            labels.isEmpty ? nil : .members(labels, as: CBOR.text)
-        fields[Key.topics] = topics.isEmpty ? nil : .texts(topics)
-        fields[Key.replica] = replica.map { .array([.bytes($0.group), .unsigned(UInt64($0.slot))]) }
-        fields[Key.executable] = executable.map {
+        fields[FieldKey.workloadVersion] = workloadVersion.isEmpty ? nil : .text(workloadVersion)
+        fields[FieldKey.labels] =
+            labels.isEmpty ? nil : .textKeyedMap(labels, as: CBOR.text)
+        fields[FieldKey.topics] = topics.isEmpty ? nil : .texts(topics)
+        fields[FieldKey.replica] = replica.map { .array([.bytes($0.group), .unsigned(UInt64($0.slot))]) }
+        fields[FieldKey.executable] = executable.map {
             .array([.bytes($0.digest), .unsigned($0.attested.rawValue)])
         }
-        fields[Key.interpreter] = executable?.interpreter?.item
-        fields[Key.names] = names.isEmpty ? nil : .texts(names.map(\.description))
-        fields[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
+        fields[FieldKey.interpreter] = executable?.interpreter?.item
+        fields[FieldKey.names] = names.isEmpty ? nil : .texts(names.map(\.description))
+        fields[FieldKey.hostKeyID] = hostKeyID.map { .bytes($0) }
     }
 
     init(body: [UInt8]) throws(CertificateError) {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: body, of: "certificate", keys: Key.kind...Key.names,
-                later: [Key.interpreter, Key.hostKeyID])
+                canonical: body, of: "certificate", keys: FieldKey.kind...FieldKey.names,
+                later: [FieldKey.interpreter, FieldKey.hostKeyID])
         } catch { throw CertificateError(error) }
         do {
             try self.init(fields: read.known)
-            try readKeys(read.known)
+            try readInstanceAndStaticKey(read.known)
             try readOptionalFields(read.known)
         } catch { throw CertificateError(error) }
         version = read.version
@@ -188,15 +188,15 @@ extension CertificateContents {
 
     /// Decodes the fields that every certificate has.
     private init(fields: CBORFields) throws(CBORError) {
-        let (trustDomain, subject) = try CertificateContents.subject(
-            try fields.text(Key.subject, "subject"))
+        let (trustDomain, subject) = try CertificateContents.parseSubject(
+            try fields.text(FieldKey.subject, "subject"))
         try self.init(
-            kind: fields.enumCase(Key.kind, "kind"), trustDomain: trustDomain, subject: subject,
-            signingKey: fields.bytes(Key.signingKey, "signing key", as: SigningPublicKey.init),
-            notBefore: fields.wallTime(Key.notBefore, "not-before"),
-            notAfter: fields.wallTime(Key.notAfter, "not-after"),
-            serial: fields.unsigned(Key.serial, "serial"))
-        issuerKeyID = try fields.bytes(Key.issuerKeyID, "issuer key id", count: 16)
+            kind: fields.enumCase(FieldKey.kind, "kind"), trustDomain: trustDomain, subject: subject,
+            signingKey: fields.bytes(FieldKey.signingKey, "signing key", as: SigningPublicKey.init),
+            notBefore: fields.wallTime(FieldKey.notBefore, "not-before"),
+            notAfter: fields.wallTime(FieldKey.notAfter, "not-after"),
+            serial: fields.unsigned(FieldKey.serial, "serial"))
+        issuerKeyID = try fields.bytes(FieldKey.issuerKeyID, "issuer key id", count: 16)
     }
 }
 
@@ -204,7 +204,7 @@ extension CertificateContents {
 
 extension CertificateContents {
     /// Parses a certificate's subject: either an identity, or `spiffe://<trust domain>` for a root, policy key or operator key.
-    private static func subject(
+    private static func parseSubject(
         _ text: String
     ) throws(CBORError) -> (trustDomain: String, subject: SPIFFEIdentity.Subject?) {
         let scheme = "spiffe://"
@@ -215,38 +215,41 @@ extension CertificateContents {
         return (identity.trustDomain, identity.subject)
     }
 
-    private mutating func readKeys(_ fields: CBORFields) throws(CBORError) {
-        if fields.has(Key.instance) {
-            instance = InstanceID(try fields.bytes(Key.instance, "instance", count: 16))
+    private mutating func readInstanceAndStaticKey(_ fields: CBORFields) throws(CBORError) {
+        if fields.has(FieldKey.instance) {
+            instance = InstanceID(try fields.bytes(FieldKey.instance, "instance", count: 16))
         }
-        if fields.has(Key.staticKey) {
-            staticKey = X25519PublicKey(try fields.bytes(Key.staticKey, "static key", count: 32))
+        if fields.has(FieldKey.staticKey) {
+            staticKey = X25519PublicKey(try fields.bytes(FieldKey.staticKey, "static key", count: 32))
         }
     }
 
     private mutating func readOptionalFields(_ fields: CBORFields) throws(CBORError) {
-        if fields.has(Key.workloadVersion) {
-            workloadVersion = try fields.text(Key.workloadVersion, "workload version")
+        if fields.has(FieldKey.workloadVersion) {
+            workloadVersion = try fields.text(FieldKey.workloadVersion, "workload version")
         }
-        if fields.has(Key.labels) { labels = try fields.members(Key.labels, "labels", as: \.asText) }
-        if fields.has(Key.topics) { topics = try fields.texts(Key.topics, "topics") }
-        if fields.has(Key.names) {
-            names = try fields.texts(Key.names, "names") {
+        if fields.has(FieldKey.labels) {
+            labels = try fields.textKeyedMap(FieldKey.labels, "labels", as: \.asText)
+        }
+        if fields.has(FieldKey.topics) { topics = try fields.texts(FieldKey.topics, "topics") }
+        if fields.has(FieldKey.names) {
+            names = try fields.texts(FieldKey.names, "names") {
                 try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil)
             }
         }
-        if let item = fields[Key.replica] {
+        if let item = fields[FieldKey.replica] {
             let parts = try CBORFields(array: item, of: "replica", count: 2)
-            replica = try Replica(group: parts.bytes(0, count: 16), slot: parts.integer(1))
+            replica = try ReplicaAssignment(group: parts.bytes(0, count: 16), slot: parts.integer(1))
         }
-        if let item = fields[Key.executable] {
+        if let item = fields[FieldKey.executable] {
             let parts = try CBORFields(array: item, of: "executable", count: 2)
-            executable = try Executable(digest: parts.bytes(0, count: 32), attested: parts.enumCase(1))
+            executable = try AttestedExecutable(
+                digest: parts.bytes(0, count: 32), attested: parts.enumCase(1))
         }
-        if fields.has(Key.hostKeyID) {
-            hostKeyID = try fields.bytes(Key.hostKeyID, "host's key id", count: 16)
+        if fields.has(FieldKey.hostKeyID) {
+            hostKeyID = try fields.bytes(FieldKey.hostKeyID, "host's key id", count: 16)
         }
-        if let item = fields[Key.interpreter] {
+        if let item = fields[FieldKey.interpreter] {
             guard executable != nil else { throw .unexpected(field: "interpreter") }
             executable?.interpreter = try ScriptInterpreter(item)
         }

@@ -92,7 +92,7 @@ package struct IssuedCertificate: Hashable, Sendable {
 // MARK: - The request's encoding
 
 extension IssuerRequest {
-    private enum Key {
+    private enum FieldKey {
         static let host: UInt64 = 2
         static let namespace: UInt64 = 3
         static let name: UInt64 = 4
@@ -116,31 +116,31 @@ extension IssuerRequest {
     ///
     /// - Parameter key: the key pair whose public key is `signingKey`.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
-        SignedBytes(body: body(), context: .certificateRequest, signedBy: key).encoded()
+        SignedBytes(body: encodedBody(), context: .certificateRequest, signedBy: key).encoded()
     }
 
-    private func body() -> [UInt8] {
+    private func encodedBody() -> [UInt8] {
         var written = VersionedFields()
         switch subject {
-        case .host(let host): written.known[Key.host] = .text(host)
+        case .host(let host): written.known[FieldKey.host] = .text(host)
         case .workload(let workload):
-            written.known[Key.namespace] = .text(workload.namespace)
-            written.known[Key.name] = .text(workload.name)
+            written.known[FieldKey.namespace] = .text(workload.namespace)
+            written.known[FieldKey.name] = .text(workload.name)
         }
-        written.known[Key.isNamed] = .bool(isNamed)
-        written.known[Key.instance] = .bytes(instance.bytes)
-        written.known[Key.staticKey] = .bytes(staticKey.bytes)
-        written.known[Key.signingKey] = .bytes(signingKey.bytes)
-        written.known[Key.workloadVersion] = .text(workloadVersion)
-        written.known[Key.configurationHash] = .bytes(configurationHash)
-        written.known[Key.joins] = .bool(joins)
-        if isKept { written.known[Key.isKept] = .bool(true) }
-        if isDraining { written.known[Key.isDraining] = .bool(true) }
-        written.known[Key.serves] = .bool(serves)
-        written.known[Key.executableDigest] = executableDigest.map { .bytes($0) }
-        written.known[Key.interpreter] = interpreter?.item
-        written.known[Key.labels] = .members(labels, as: CBOR.text)
-        written.known[Key.replicaSlot] = replicaSlot.map { .unsigned(UInt64($0)) }
+        written.known[FieldKey.isNamed] = .bool(isNamed)
+        written.known[FieldKey.instance] = .bytes(instance.bytes)
+        written.known[FieldKey.staticKey] = .bytes(staticKey.bytes)
+        written.known[FieldKey.signingKey] = .bytes(signingKey.bytes)
+        written.known[FieldKey.workloadVersion] = .text(workloadVersion)
+        written.known[FieldKey.configurationHash] = .bytes(configurationHash)
+        written.known[FieldKey.joins] = .bool(joins)
+        if isKept { written.known[FieldKey.isKept] = .bool(true) }
+        if isDraining { written.known[FieldKey.isDraining] = .bool(true) }
+        written.known[FieldKey.serves] = .bool(serves)
+        written.known[FieldKey.executableDigest] = executableDigest.map { .bytes($0) }
+        written.known[FieldKey.interpreter] = interpreter?.item
+        written.known[FieldKey.labels] = .textKeyedMap(labels, as: CBOR.text)
+        written.known[FieldKey.replicaSlot] = replicaSlot.map { .unsigned(UInt64($0)) }
         return written.encoded()
     }
 
@@ -153,51 +153,55 @@ extension IssuerRequest {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: signed.body, of: "certificate request", keys: Key.host...Key.replicaSlot,
-                later: [Key.interpreter, Key.isKept, Key.isDraining])
+                canonical: signed.body, of: "certificate request", keys: FieldKey.host...FieldKey.replicaSlot,
+                later: [FieldKey.interpreter, FieldKey.isKept, FieldKey.isDraining])
         } catch { throw .malformed(CertificateError(error)) }
         do { try self.init(fields: read.known) } catch { throw .malformed(CertificateError(error)) }
         guard signed.isValid(context: .certificateRequest, signedBy: signingKey) else { throw .unproven }
     }
 
     private init(fields: CBORFields) throws(CBORError) {
-        subject = try IssuerRequest.subject(fields)
-        isNamed = try fields.bool(Key.isNamed, "is named")
-        guard let instance = InstanceID(try fields.bytes(Key.instance, "instance")),
-            let staticKey = X25519PublicKey(try fields.bytes(Key.staticKey, "static key")),
-            let signingKey = SigningPublicKey(try fields.bytes(Key.signingKey, "signing key"))
+        subject = try IssuerRequest.decodeSubject(fields)
+        isNamed = try fields.bool(FieldKey.isNamed, "is named")
+        guard let instance = InstanceID(try fields.bytes(FieldKey.instance, "instance")),
+            let staticKey = X25519PublicKey(try fields.bytes(FieldKey.staticKey, "static key")),
+            let signingKey = SigningPublicKey(try fields.bytes(FieldKey.signingKey, "signing key"))
         else { throw .unexpected(field: "instance or keys") }
         self.instance = instance
         self.staticKey = staticKey
         self.signingKey = signingKey
         workloadVersion = try fields.text(
-            Key.workloadVersion, "workload version", maximum: Limits.versionBytesMaximum)
-        configurationHash = try fields.bytes(Key.configurationHash, "configuration hash", count: 32)
-        joins = try fields.bool(Key.joins, "joins")
-        isKept = fields.isTrue(Key.isKept)
-        isDraining = fields.isTrue(Key.isDraining)
-        serves = try fields.bool(Key.serves, "serves")
+            FieldKey.workloadVersion, "workload version", maximum: Limits.versionBytesMaximum)
+        configurationHash = try fields.bytes(FieldKey.configurationHash, "configuration hash", count: 32)
+        joins = try fields.bool(FieldKey.joins, "joins")
+        isKept = fields.isTrue(FieldKey.isKept)
+        isDraining = fields.isTrue(FieldKey.isDraining)
+        serves = try fields.bool(FieldKey.serves, "serves")
         executableDigest =
-            fields[Key.executableDigest] == nil
-            ? nil : try fields.bytes(Key.executableDigest, "executable digest", count: 32)
-        if let item = fields[Key.interpreter] { interpreter = try ScriptInterpreter(item) }
-        labels = try fields.members(Key.labels, "labels", as: \.asText)
+            fields[FieldKey.executableDigest] == nil
+            ? nil : try fields.bytes(FieldKey.executableDigest, "executable digest", count: 32)
+        if let item = fields[FieldKey.interpreter] { interpreter = try ScriptInterpreter(item) }
+        labels = try fields.textKeyedMap(FieldKey.labels, "labels", as: \.asText)
         guard labels.count <= Limits.certificateListMaximum,
             labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })
         else { throw .unexpected(field: "labels") }
         replicaSlot =
-            fields[Key.replicaSlot] == nil ? nil : try fields.integer(Key.replicaSlot, "replica slot")
+            fields[FieldKey.replicaSlot] == nil
+            ? nil : try fields.integer(FieldKey.replicaSlot, "replica slot")
     }
 
-    private static func subject(_ fields: CBORFields) throws(CBORError) -> SPIFFEIdentity.Subject {
-        if fields.has(Key.host) {
-            let host = try fields.text(Key.host, "host")
-            guard WorkloadName.isDNSLabel(host), fields[Key.namespace] == nil, fields[Key.name] == nil
+    private static func decodeSubject(_ fields: CBORFields) throws(CBORError) -> SPIFFEIdentity.Subject {
+        if fields.has(FieldKey.host) {
+            let host = try fields.text(FieldKey.host, "host")
+            guard WorkloadName.isDNSLabel(host), fields[FieldKey.namespace] == nil,
+                fields[FieldKey.name] == nil
             else { throw .unexpected(field: "host") }
             return .host(host)
         }
-        let namespace = try fields.text(Key.namespace, "namespace")
-        guard let workload = try? WorkloadName(namespace: namespace, name: try fields.text(Key.name, "name"))
+        let namespace = try fields.text(FieldKey.namespace, "namespace")
+        guard
+            let workload = try? WorkloadName(
+                namespace: namespace, name: try fields.text(FieldKey.name, "name"))
         else { throw .unexpected(field: "name") }
         return .workload(workload)
     }
@@ -206,7 +210,7 @@ extension IssuerRequest {
 // MARK: - The answer's encoding
 
 extension IssuerAnswer {
-    private enum Key {
+    private enum FieldKey {
         static let refusal: UInt64 = 2
         static let leaf: UInt64 = 3
         static let issuer: UInt64 = 4
@@ -219,14 +223,14 @@ extension IssuerAnswer {
     package func encoded() -> [UInt8] {
         var written = VersionedFields()
         switch self {
-        case .refused(let reason): written.known[Key.refusal] = .text(reason)
+        case .refused(let reason): written.known[FieldKey.refusal] = .text(reason)
         case .issued(let issued):
-            written.known[Key.leaf] = .bytes(issued.chain.leaf.encoded)
-            written.known[Key.issuer] = .bytes(issued.chain.issuer.encoded)
-            written.known[Key.bundle] = .bytes(issued.bundle.encoded)
-            written.known[Key.policyEpoch] = .unsigned(issued.policyHead.epoch)
-            written.known[Key.policyHash] = .bytes(issued.policyHead.hash)
-            written.known[Key.discoveryKey] = .bytes(issued.discoveryKey.bytes)
+            written.known[FieldKey.leaf] = .bytes(issued.chain.leaf.encoded)
+            written.known[FieldKey.issuer] = .bytes(issued.chain.issuer.encoded)
+            written.known[FieldKey.bundle] = .bytes(issued.bundle.encoded)
+            written.known[FieldKey.policyEpoch] = .unsigned(issued.policyHead.epoch)
+            written.known[FieldKey.policyHash] = .bytes(issued.policyHead.hash)
+            written.known[FieldKey.discoveryKey] = .bytes(issued.discoveryKey.bytes)
         }
         return written.encoded()
     }
@@ -237,30 +241,32 @@ extension IssuerAnswer {
             let read: VersionedFields
             do {
                 read = try VersionedFields(
-                    canonical: bytes, of: "issuer's answer", keys: Key.refusal...Key.discoveryKey)
+                    canonical: bytes, of: "issuer's answer", keys: FieldKey.refusal...FieldKey.discoveryKey)
             } catch { throw CertificateError(error) }
-            if let reason = read.known[Key.refusal]?.asText {
+            if let reason = read.known[FieldKey.refusal]?.asText {
                 self = .refused(reason)
             } else {
-                self = .issued(try IssuerAnswer.issued(read.known))
+                self = .issued(try IssuerAnswer.decodeIssuedCertificate(read.known))
             }
         } catch { throw .malformed(error) }
     }
 
-    private static func issued(_ fields: CBORFields) throws(CertificateError) -> IssuedCertificate {
+    private static func decodeIssuedCertificate(_ fields: CBORFields) throws(CertificateError)
+        -> IssuedCertificate
+    {
         let leaf: [UInt8]
         let issuer: [UInt8]
         let bundle: [UInt8]
         let head: PolicyHead?
         let key: DiscoveryKey?
         do {
-            leaf = try fields.bytes(Key.leaf, "leaf")
-            issuer = try fields.bytes(Key.issuer, "issuer")
-            bundle = try fields.bytes(Key.bundle, "trust bundle")
+            leaf = try fields.bytes(FieldKey.leaf, "leaf")
+            issuer = try fields.bytes(FieldKey.issuer, "issuer")
+            bundle = try fields.bytes(FieldKey.bundle, "trust bundle")
             head = PolicyHead(
-                epoch: try fields.unsigned(Key.policyEpoch, "policy epoch"),
-                hash: try fields.bytes(Key.policyHash, "policy hash"))
-            key = DiscoveryKey(try fields.bytes(Key.discoveryKey, "discovery key"))
+                epoch: try fields.unsigned(FieldKey.policyEpoch, "policy epoch"),
+                hash: try fields.bytes(FieldKey.policyHash, "policy hash"))
+            key = DiscoveryKey(try fields.bytes(FieldKey.discoveryKey, "discovery key"))
         } catch { throw CertificateError(error) }
         guard let head else { throw .invalid(field: "policy hash") }
         guard let key else { throw .invalid(field: "discovery key") }

@@ -30,7 +30,7 @@ package struct IssuerPolicy: Sendable {
         package init(number: UInt64) { self.number = number }
     }
 
-    struct Instance: Sendable {
+    struct LiveInstance: Sendable {
         var workload: WorkloadName
         var configurationHash: [UInt8] = []
         /// Whether peers may connect to the instance, because it serves or has state.
@@ -52,8 +52,8 @@ package struct IssuerPolicy: Sendable {
     /// The rules for which user may run which workloads, if the issuer serves all users of the host. Nil if other users are
     /// served only through launchers' grants.
     package var userNames: UserWorkloadRules?
-    var instances: [InstanceID: Instance] = [:]
-    var grants: [IssuerGrant: Set<Process>] = [:]
+    var instances: [InstanceID: LiveInstance] = [:]
+    var grants: [WorkloadNameGrant: Set<Process>] = [:]
 
     package init(
         ownUserID: UInt32, isSystem: Bool, leafLifetime: MonotonicTime.Duration = Limits.leafLifetime,
@@ -74,8 +74,8 @@ package struct IssuerPolicy: Sendable {
     /// - Parameters:
     ///   - userID: the requesting process's user, as reported by the kernel.
     ///   - serial: a random serial number for the certificate.
-    package mutating func answer(
-        _ request: IssuerRequest, from process: Process, userID: UInt32, domain: IssuerDomain,
+    package mutating func issueOrRefuseCertificate(
+        _ request: IssuerRequest, from process: Process, userID: UInt32, domain: IssuerKeyMaterial,
         at now: WallTime, serial: UInt64
     ) -> IssuerAnswer {
         if let reason = refusalReason(of: request, userID: userID, domain: domain, at: now) {
@@ -93,7 +93,7 @@ package struct IssuerPolicy: Sendable {
         if case .workload(let workload) = request.subject {
             var instance =
                 instances[request.instance]
-                ?? Instance(workload: workload, hasJoined: request.joins && !request.isKept)
+                ?? LiveInstance(workload: workload, hasJoined: request.joins && !request.isKept)
             instance.configurationHash = request.configurationHash
             instance.isSought = request.acceptsConnections
             instance.isDraining = request.isDraining
@@ -109,7 +109,7 @@ package struct IssuerPolicy: Sendable {
 
     /// Returns why the request must be refused and how to fix that, or nil if it is acceptable.
     private func refusalReason(
-        of request: IssuerRequest, userID: UInt32, domain: IssuerDomain, at now: WallTime
+        of request: IssuerRequest, userID: UInt32, domain: IssuerKeyMaterial, at now: WallTime
     ) -> String? {
         let issuer = domain.issuerCertificate
         guard now < issuer.notAfter, now >= issuer.notBefore else {
@@ -167,7 +167,8 @@ package struct IssuerPolicy: Sendable {
     }
 
     private func certificateContents(
-        for request: IssuerRequest, userID: UInt32, domain: IssuerDomain, at now: WallTime, serial: UInt64
+        for request: IssuerRequest, userID: UInt32, domain: IssuerKeyMaterial, at now: WallTime,
+        serial: UInt64
     ) -> CertificateContents {
         let issuer = domain.issuerCertificate
         let isHost = if case .host = request.subject { true } else { false }
@@ -184,13 +185,13 @@ package struct IssuerPolicy: Sendable {
             return contents
         }
         contents.workloadVersion = request.workloadVersion
-        contents.executable = executable(of: request, workload, userID: userID)
+        contents.executable = executableField(for: request, workload, userID: userID)
         guard request.isNamed else { return contents }
         if request.serves { contents.topics = [TopicName.service(workload)] }
         if let slot = request.replicaSlot {
             contents.topics += [TopicName.state(workload), TopicName.channels(workload.namespace)]
             contents.replica = .init(
-                group: ReplicaGroup.eventual(of: workload, in: domain.bundle.id), slot: slot)
+                group: ReplicaGroupID.eventual(of: workload, in: domain.bundle.id), slot: slot)
         }
         return contents
     }
@@ -203,9 +204,9 @@ package struct IssuerPolicy: Sendable {
 
     /// Returns the executable field for a certificate. The issuer attests to the digest only if a root launcher's grant for this
     /// user names the same executable. The user's own processes, including the sidecar, could claim any digest.
-    private func executable(
-        of request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
-    ) -> CertificateContents.Executable? {
+    private func executableField(
+        for request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
+    ) -> CertificateContents.AttestedExecutable? {
         guard let digest = request.executableDigest else { return nil }
         let said = GrantedExecutable(digest: digest, interpreter: request.interpreter)
         let isGranted =
@@ -218,8 +219,8 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Records a grant. Returns the reason if it is rejected, or nil if it is accepted.
-    package mutating func acceptGrant(
-        _ grant: IssuerGrant, from process: Process, userID: UInt32
+    package mutating func recordGrantOrRefusal(
+        _ grant: WorkloadNameGrant, from process: Process, userID: UInt32
     ) -> String? {
         guard isSystem else {
             return "only root's issuer can grant workload names to other users"
@@ -235,7 +236,7 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Handles a process's exit: drops its grants, and the instances for which it was the last process.
-    package mutating func processExited(_ process: Process) {
+    package mutating func handleProcessExit(_ process: Process) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)
             if instance.processes.count == 1 { instances[id] = nil }

@@ -4,7 +4,7 @@ import Primitives
 
 /// An issuer's keys and certificates: the domain's trust bundle and discovery key, the issuer's own key, and any root keys on
 /// this host.
-package struct IssuerDomain: Sendable {
+package struct IssuerKeyMaterial: Sendable {
     package var bundle: TrustBundle
     package var discoveryKey: DiscoveryKey
     package var issuerKey: SigningKeyPair
@@ -16,7 +16,7 @@ package struct IssuerDomain: Sendable {
 
     /// The root key with which this host acts as a manager; nil if it isn't a manager.
     package var activeRoot: SigningKeyPair? {
-        [rootKey, managerKey].compactMap { $0 }.first { bundle.roster.isActive($0.publicKey.keyID) }
+        [rootKey, managerKey].compactMap { $0 }.first { bundle.roster.isRootActive($0.publicKey.keyID) }
     }
 
     package init(
@@ -31,9 +31,9 @@ package struct IssuerDomain: Sendable {
     }
 }
 
-extension IssuerDomain {
+extension IssuerKeyMaterial {
     /// The first bundle of a new local domain, named `local-<8 hex>` after its root's key.
-    package static func localBundle(
+    package static func makeLocalTrustBundle(
         rootKey: SigningKeyPair, at now: WallTime
     ) throws(CertificateError) -> TrustBundle {
         let name = "local-" + rootKey.publicKey.keyID.prefix(4).hex
@@ -46,7 +46,7 @@ extension IssuerDomain {
     }
 
     /// Returns a certificate for a host's issuer that may certify every workload of the domain.
-    package static func issuerCertificate(
+    package static func makeIssuerCertificate(
         of trustDomain: String, host: String, key: SigningPublicKey, rootKey: SigningKeyPair,
         at now: WallTime, serial: UInt64
     ) throws(CertificateError) -> Certificate {
@@ -61,16 +61,16 @@ extension IssuerDomain {
     /// Returns whether this host should renew its issuer certificate itself, which only a manager can do. Renewal is due at half
     /// the lifetime, if the certificate isn't valid by this host's clock, or if the roster may soon drop the root that signed it.
     /// A manager that joined the domain waits somewhat longer, so that the signing root can renew the certificate first.
-    package func needsRenewal(at now: WallTime) -> Bool {
+    package func shouldSelfRenewIssuer(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
-        if bundle.roster.mayForgetRootSoon(issuerCertificate.issuerKeyID) { return true }
+        if bundle.roster.mayDropRemovedRootSoon(issuerCertificate.issuerKeyID) { return true }
         let life = CertificateLifetime(of: issuerCertificate)
         let due: WallTime = life.renewalTime(at: now)
         return now >= (rootKey == nil && due == life.midpoint ? life.renewalByAnyManagerTime : due)
     }
 
     /// The component that is inconsistent with the others, and a description of the problem; nil if all are consistent.
-    package var inconsistency: (part: Part, problem: String)? {
+    package var inconsistency: (part: Component, problem: String)? {
         guard issuerCertificate.kind == .issuer, issuerCertificate.trustDomain == bundle.trustDomain,
             bundle.roots.contains(where: { issuerCertificate.isSigned(by: $0.signingKey) })
         else {
@@ -85,13 +85,13 @@ extension IssuerDomain {
         return nil
     }
 
-    package enum Part: Sendable { case issuerKey, issuerCertificate, rootKey }
+    package enum Component: Sendable { case issuerKey, issuerCertificate, rootKey }
 }
 
 extension WorkloadName {
     /// Converts a host name to one DNS label: its first component in lower case, with invalid characters replaced by `-`. Returns
     /// "host" if that leaves no valid label.
-    package static func hostLabel(_ hostName: String) -> String {
+    package static func dnsLabel(fromHostName hostName: String) -> String {
         let first = hostName.lowercased().prefix { $0 != "." }
         var label = ""
         for scalar in first.unicodeScalars.prefix(Limits.nameBytesMaximum) {

@@ -13,7 +13,7 @@
 //   A takeover isn't signed by any root that the domain trusts. Each host decides for itself whether to accept one.
 //
 //   The roster has to fit into a trust bundle and into a handshake. Once it is full, the earliest removed root is forgotten, with
-//   the keys that it still certified. Hosts replace their certificates before that (`mayForgetRootSoon`).
+//   the keys that it still certified. Hosts replace their certificates before that (`mayDropRemovedRootSoon`).
 
 import Primitives
 
@@ -31,13 +31,15 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// The admission or takeover statement of each current manager.
     package var managers: [ManagerStatement] {
-        ManagerRoster.firstPerSubject(statements.filter { $0.admitsRoot && !isRemoved($0.subject) })
+        ManagerRoster.firstPerSubject(statements.filter { $0.admitsRoot && !isRootRemoved($0.subject) })
     }
 
     /// The standby statement of each host that may take over as manager.
     package var standbys: [ManagerStatement] {
         ManagerRoster.firstPerSubject(
-            statements.filter { $0.kind == .standby && !isRemoved($0.subject) && !isActive($0.subject) })
+            statements.filter {
+                $0.kind == .standby && !isRootRemoved($0.subject) && !isRootActive($0.subject)
+            })
     }
 
     package var removals: [ManagerStatement] {
@@ -45,21 +47,23 @@ package struct ManagerRoster: Hashable, Sendable {
     }
 
     /// Whether the root of this key id may sign.
-    package func isActive(_ root: [UInt8]) -> Bool { admittedRoot(root) != nil && !isRemoved(root) }
+    package func isRootActive(_ root: [UInt8]) -> Bool {
+        rootCertificate(withKeyID: root) != nil && !isRootRemoved(root)
+    }
 
-    package func isRemoved(_ root: [UInt8]) -> Bool {
+    package func isRootRemoved(_ root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root }
     }
 
     /// Whether a removed root still certifies this key.
-    package func stillCertifies(_ key: [UInt8], of root: [UInt8]) -> Bool {
+    package func isKeyStillCertified(_ key: [UInt8], byRemovedRoot root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 
     /// Returns whether the root was removed and may soon be dropped from the roster, which two more replacements of managers
     /// could fill.
-    package func mayForgetRootSoon(_ root: [UInt8]) -> Bool {
-        guard isRemoved(root) else { return false }
+    package func mayDropRemovedRootSoon(_ root: [UInt8]) -> Bool {
+        guard isRootRemoved(root) else { return false }
         // Replacing a manager adds a removal, an admission, and possibly a standby statement.
         let largest: Int = statements.map(\.encoded.count).max() ?? 0
         let admission: Int = statements.first(where: \.admitsRoot)?.encoded.count ?? largest
@@ -79,14 +83,14 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// The active roots, followed by the removed roots with the most recently removed first.
     var roots: [Certificate] {
-        var active = founding.filter { !isRemoved($0.signingKey.keyID) }
+        var active = founding.filter { !isRootRemoved($0.signingKey.keyID) }
         for manager in managers where !active.contains(where: { $0.signingKey == manager.root.signingKey }) {
             active.append(manager.root)
         }
-        return active + removals.reversed().compactMap { admittedRoot($0.subject) }
+        return active + removals.reversed().compactMap { rootCertificate(withKeyID: $0.subject) }
     }
 
-    private func admittedRoot(_ root: [UInt8]) -> Certificate? {
+    private func rootCertificate(withKeyID root: [UInt8]) -> Certificate? {
         statements.first { $0.admitsRoot && $0.subject == root }?.root
             ?? founding.first { $0.signingKey.keyID == root }
     }
@@ -103,19 +107,20 @@ package struct ManagerRoster: Hashable, Sendable {
     /// - Parameter accepts: returns whether this host accepts a takeover, given the roster at that point.
     /// - Returns: the number of accepted statements.
     @discardableResult
-    package mutating func accept(
-        _ offered: [ManagerStatement], accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
+    package mutating func acceptValidStatements(
+        _ offered: [ManagerStatement],
+        acceptsTakeover accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) -> Int {
         var left = offered
         while true {
             let count = left.count
-            left = left.filter { !accept(one: $0, accepts) }
+            left = left.filter { !acceptIfValid($0, accepts) }
             if left.count == count { return offered.count - count }
         }
     }
 
-    private mutating func accept(
-        one statement: ManagerStatement, _ accepts: (ManagerStatement, ManagerRoster) -> Bool
+    private mutating func acceptIfValid(
+        _ statement: ManagerStatement, _ accepts: (ManagerStatement, ManagerRoster) -> Bool
     ) -> Bool {
         guard !statements.contains(where: { $0.id == statement.id }), !forgotten.contains(statement.subject),
             statement.root.trustDomain == roots.first?.trustDomain
@@ -123,10 +128,11 @@ package struct ManagerRoster: Hashable, Sendable {
         switch statement.kind {
         case .takeover:
             guard statement.signer == statement.subject, statement.isSigned(by: statement.root.signingKey),
-                isPreservedByRemoval(statement) || !isRemoved(statement.subject) && accepts(statement, self)
+                isPreservedByRemoval(statement)
+                    || !isRootRemoved(statement.subject) && accepts(statement, self)
             else { return false }
         case .admission, .standby, .removal:
-            guard let signer = admittedRoot(statement.signer), !isVoid(statement),
+            guard let signer = rootCertificate(withKeyID: statement.signer), !isVoid(statement),
                 statement.kind != .removal || statement.signer != statement.subject,
                 statement.isSigned(by: signer.signingKey)
             else { return false }
@@ -134,7 +140,7 @@ package struct ManagerRoster: Hashable, Sendable {
         var next = self
         next.statements.append(statement)
         if statement.kind == .removal { next.dropUnanchoredStatements() }
-        guard next.statements.last?.id == statement.id, next.makeRoom() else { return false }
+        guard next.statements.last?.id == statement.id, next.trimToSizeLimit() else { return false }
         self = next
         return true
     }
@@ -148,7 +154,7 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// Whether a manager has vouched for the statement by listing it in the removal of its signer.
     private func isPreservedByRemoval(_ statement: ManagerStatement) -> Bool {
-        isRemoved(statement.signer) && !isVoid(statement)
+        isRootRemoved(statement.signer) && !isVoid(statement)
     }
 
     /// Drops the statements that don't chain back to a founding root or a takeover, so that roots that admit each other are
@@ -167,27 +173,27 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// Drops the oldest removed roots until the roster fits its size limit. Returns false if the newest statement still doesn't
     /// fit, or if there are too many managers and standbys.
-    private mutating func makeRoom() -> Bool {
+    private mutating func trimToSizeLimit() -> Bool {
         guard let last = statements.last,
             last.kind == .removal || managers.count + standbys.count <= Limits.managerRootsMaximum
         else { return false }
         while encodedSize > Limits.managerRosterBytesMaximum {
             guard let oldest = removals.first(where: { $0.subject != last.subject }) else { return false }
-            forget(oldest.subject)
+            dropRootPermanently(oldest.subject)
         }
         return true
     }
 
-    private mutating func forget(_ root: [UInt8]) {
+    private mutating func dropRootPermanently(_ root: [UInt8]) {
         statements.removeAll { $0.subject == root }
         founding.removeAll { $0.signingKey.keyID == root }
         forgotten = (forgotten + [root]).suffix(Limits.managerForgottenMaximum)
     }
 
     /// Replaces the founding roots, as one stage of a root rotation. Managers that an outgoing root has admitted remain.
-    mutating func rebase(on roots: [Certificate]) {
+    mutating func replaceFoundingRoots(with roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
-            forget(root.signingKey.keyID)
+            dropRootPermanently(root.signingKey.keyID)
         }
         founding = roots
     }

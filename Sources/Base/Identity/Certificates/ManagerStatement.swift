@@ -33,7 +33,7 @@ package struct ManagerStatement: Hashable, Sendable {
     package let encoded: [UInt8]
     private let signed: SignedBytes
 
-    private enum Key {
+    private enum FieldKey {
         static let kind: UInt64 = 2
         static let root: UInt64 = 3
         static let host: UInt64 = 4
@@ -47,12 +47,12 @@ package struct ManagerStatement: Hashable, Sendable {
         signedBy key: SigningKeyPair
     ) throws(CertificateError) {
         var written = VersionedFields()
-        written.known[Key.kind] = .unsigned(kind.rawValue)
-        written.known[Key.root] = .bytes(root.encoded)
-        written.known[Key.host] = .text(host)
-        written.known[Key.hostKeyID] = .bytes(hostKeyID)
-        written.known[Key.signer] = .bytes(key.publicKey.keyID)
-        written.known[Key.kept] = .bytes(kept.sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 })
+        written.known[FieldKey.kind] = .unsigned(kind.rawValue)
+        written.known[FieldKey.root] = .bytes(root.encoded)
+        written.known[FieldKey.host] = .text(host)
+        written.known[FieldKey.hostKeyID] = .bytes(hostKeyID)
+        written.known[FieldKey.signer] = .bytes(key.publicKey.keyID)
+        written.known[FieldKey.kept] = .bytes(kept.sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 })
         let signed = SignedBytes(body: written.encoded(), context: .managerStatement, signedBy: key)
         try self.init(canonical: signed.encoded())
     }
@@ -63,17 +63,19 @@ package struct ManagerStatement: Hashable, Sendable {
         do { signed = try SignedBytes(canonical: bytes) } catch { throw CertificateError(error) }
         let fields: CBORFields
         do {
-            fields = try VersionedFields(canonical: signed.body, of: "statement", keys: Key.kind...Key.kept)
-                .known
+            fields = try VersionedFields(
+                canonical: signed.body, of: "statement", keys: FieldKey.kind...FieldKey.kept
+            )
+            .known
         } catch { throw CertificateError(error) }
         let (rootBytes, keptBytes, number): ([UInt8], [UInt8], UInt64)
         do {
-            number = try fields.unsigned(Key.kind, "kind")
-            rootBytes = try fields.bytes(Key.root, "root")
-            host = try fields.text(Key.host, "host")
-            hostKeyID = try fields.bytes(Key.hostKeyID, "host's key id", count: 16)
-            signer = try fields.bytes(Key.signer, "signer", count: 16)
-            keptBytes = try fields.bytes(Key.kept, "kept keys")
+            number = try fields.unsigned(FieldKey.kind, "kind")
+            rootBytes = try fields.bytes(FieldKey.root, "root")
+            host = try fields.text(FieldKey.host, "host")
+            hostKeyID = try fields.bytes(FieldKey.hostKeyID, "host's key id", count: 16)
+            signer = try fields.bytes(FieldKey.signer, "signer", count: 16)
+            keptBytes = try fields.bytes(FieldKey.kept, "kept keys")
         } catch { throw CertificateError(error) }
         root = try Certificate(canonical: rootBytes)
         guard let kind = Kind(rawValue: number), root.kind == .root, WorkloadName.isDNSLabel(host),

@@ -35,9 +35,9 @@ package struct TrustBundle: Hashable, Sendable {
     }
 
     /// Returns the next bundle, with its founding roots replaced. The roots of managers that were admitted later remain.
-    package func successor(roots: [Certificate]) throws(CertificateError) -> TrustBundle {
+    package func nextBundle(foundingRoots roots: [Certificate]) throws(CertificateError) -> TrustBundle {
         var next = roster
-        next.rebase(on: roots)
+        next.replaceFoundingRoots(with: roots)
         return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
     }
 
@@ -45,10 +45,10 @@ package struct TrustBundle: Hashable, Sendable {
     /// one per statement, so that hosts that have received the same statements have the same number.
     package func applying(
         _ statements: [ManagerStatement],
-        accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
+        acceptsTakeover accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) throws(CertificateError) -> TrustBundle {
         var next = roster
-        let count = next.accept(statements, accepts: accepts)
+        let count = next.acceptValidStatements(statements, acceptsTakeover: accepts)
         guard count > 0 else { return self }
         return try TrustBundle(
             trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
@@ -61,15 +61,15 @@ package struct TrustBundle: Hashable, Sendable {
         trustDomain: String, sequence: UInt64, firstID: TrustDomainID?, roster: ManagerRoster
     ) throws(CertificateError) {
         var written = VersionedFields()
-        written.known[Key.trustDomain] = .text(trustDomain)
-        written.known[Key.sequence] = .unsigned(sequence)
+        written.known[FieldKey.trustDomain] = .text(trustDomain)
+        written.known[FieldKey.sequence] = .unsigned(sequence)
         // List at most eight roots in this field, because earlier releases read no more. Current releases take all roots from the
         // roster.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
-        written.known[Key.roots] = .byteStrings(roots.map(\.encoded))
-        written.known[Key.roster] = roster.item
-        written.known[Key.firstID] = firstID.map { .bytes($0.bytes) }
+        written.known[FieldKey.roots] = .byteStrings(roots.map(\.encoded))
+        written.known[FieldKey.roster] = roster.item
+        written.known[FieldKey.firstID] = firstID.map { .bytes($0.bytes) }
         try self.init(canonical: written.encoded())
     }
 }
@@ -77,7 +77,7 @@ package struct TrustBundle: Hashable, Sendable {
 // MARK: - Encoding
 
 extension TrustBundle {
-    private enum Key {
+    private enum FieldKey {
         static let trustDomain: UInt64 = 2
         static let sequence: UInt64 = 3
         static let roots: UInt64 = 4
@@ -91,19 +91,21 @@ extension TrustBundle {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: bytes, of: "trust bundle", keys: Key.trustDomain...Key.firstID, later: [Key.roster]
+                canonical: bytes, of: "trust bundle", keys: FieldKey.trustDomain...FieldKey.firstID,
+                later: [FieldKey.roster]
             )
         } catch { throw CertificateError(error) }
         let rootBytes: [[UInt8]]
         do {
-            trustDomain = try read.known.text(Key.trustDomain, "trust domain")
-            sequence = try read.known.unsigned(Key.sequence, "sequence")
-            rootBytes = try read.known.byteStrings(Key.roots, "roots")
-            id = try TrustBundle.id(sequence: sequence, firstID: read.known[Key.firstID], of: bytes)
+            trustDomain = try read.known.text(FieldKey.trustDomain, "trust domain")
+            sequence = try read.known.unsigned(FieldKey.sequence, "sequence")
+            rootBytes = try read.known.byteStrings(FieldKey.roots, "roots")
+            id = try TrustBundle.domainID(
+                sequence: sequence, firstID: read.known[FieldKey.firstID], of: bytes)
         } catch { throw CertificateError(error) }
         guard TrustDomain.isValidName(trustDomain) else { throw .invalid(field: "trust domain") }
-        let listed = try TrustBundle.roots(rootBytes, of: trustDomain)
-        if let item = read.known[Key.roster] {
+        let listed = try TrustBundle.decodeRoots(rootBytes, of: trustDomain)
+        if let item = read.known[FieldKey.roster] {
             roster = try ManagerRoster(item)
         } else {
             roster = ManagerRoster(founding: listed)
@@ -113,7 +115,7 @@ extension TrustBundle {
         encoded = bytes
     }
 
-    private static func id(
+    private static func domainID(
         sequence: UInt64, firstID: CBOR?, of bytes: [UInt8]
     ) throws(CBORError) -> TrustDomainID {
         switch (sequence, firstID) {
@@ -126,7 +128,7 @@ extension TrustBundle {
         throw .unexpected(field: "sequence or first id")
     }
 
-    private static func roots(
+    private static func decodeRoots(
         _ encoded: [[UInt8]], of trustDomain: String
     ) throws(CertificateError) -> [Certificate] {
         guard (1...Limits.trustBundleRootsMaximum).contains(encoded.count) else {
@@ -174,27 +176,28 @@ package struct VerifiedIdentity: Hashable, Sendable {
 extension TrustBundle {
     /// Returns the root that signed the certificate. Returns nil if no root of the bundle did, or if the root's removal voids the
     /// certificate.
-    package func root(of certificate: Certificate) -> Certificate? {
+    package func signingRoot(of certificate: Certificate) -> Certificate? {
         guard !isVoidedByRootRemoval(certificate) else { return nil }
         return roots.first { certificate.isSigned(by: $0.signingKey) }
     }
 
     /// Whether the certificate's signer is a root that may still sign.
     package func isSignedByActiveRoot(_ certificate: Certificate) -> Bool {
-        roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
+        roster.isRootActive(certificate.issuerKeyID) && signingRoot(of: certificate) != nil
     }
 
     /// Returns whether a host should request a replacement for `certificate`: after half of its lifetime, if the clock is before
     /// its validity, or if its root may soon be dropped from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
         now >= CertificateLifetime(of: certificate).renewalTime(at: now)
-            || roster.mayForgetRootSoon(certificate.issuerKeyID)
+            || roster.mayDropRemovedRootSoon(certificate.issuerKeyID)
     }
 
     /// Returns whether the certificate's root was removed, and the removal doesn't list the certificate's key as still valid.
     package func isVoidedByRootRemoval(_ certificate: Certificate) -> Bool {
-        roster.isRemoved(certificate.issuerKeyID)
-            && !roster.stillCertifies(certificate.signingKey.keyID, of: certificate.issuerKeyID)
+        roster.isRootRemoved(certificate.issuerKeyID)
+            && !roster.isKeyStillCertified(
+                certificate.signingKey.keyID, byRemovedRoot: certificate.issuerKeyID)
     }
 
     /// Verifies that the domain trusts the chain at `now`, and returns the identity that it proves.
@@ -223,7 +226,7 @@ extension TrustBundle {
         guard issuer.isSigned(by: root.signingKey) else { throw .badSignature(.issuer) }
         guard leaf.issuerKeyID == issuer.signingKey.keyID else { throw .wrongIssuer }
         guard leaf.isSigned(by: issuer.signingKey) else { throw .badSignature(leaf.kind) }
-        for certificate in [root, issuer, leaf] { try certificate.checkTime(now, skew) }
+        for certificate in [root, issuer, leaf] { try certificate.checkValidityPeriod(now, skew) }
         let identity = try issuer.checkAuthority(toIssue: leaf)
         if let staticKey, leaf.staticKey != staticKey { throw .wrongStaticKey(identity) }
         return VerifiedIdentity(
@@ -233,7 +236,7 @@ extension TrustBundle {
 }
 
 extension Certificate {
-    fileprivate func checkTime(
+    fileprivate func checkValidityPeriod(
         _ now: WallTime, _ skew: MonotonicTime.Duration
     ) throws(TrustError) {
         if now + skew < contents.notBefore {
@@ -258,7 +261,7 @@ extension Certificate {
             guard contents.subject == identity.subject else { throw .issuerMayNotName(identity) }
         }
         for topic in leaf.topics {
-            guard let name = TopicName.owner(of: topic) else { continue }
+            guard let name = TopicName.owningWorkload(of: topic) else { continue }
             guard contents.names.contains(where: { $0.matches(name) }) else {
                 throw .issuerMayNotGrant(topic: topic)
             }

@@ -32,9 +32,9 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         case .badSignature(let kind): "the \(kind) certificate's signature is invalid"
         case .notYetValid(let kind, let milliseconds):
             "the \(kind) certificate is not valid for another"
-                + " \(TrustError.duration(milliseconds)): check the clocks"
+                + " \(TrustError.formatDuration(milliseconds)): check the clocks"
         case .expired(let kind, let milliseconds):
-            "the \(kind) certificate expired \(TrustError.duration(milliseconds)) ago:"
+            "the \(kind) certificate expired \(TrustError.formatDuration(milliseconds)) ago:"
                 + (kind == .leaf || kind == .host
                     ? " its sidecar couldn't renew it, or the clocks differ"
                     : " renew it with `mesh trust request` and `mesh trust sign`")
@@ -45,7 +45,7 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         }
     }
 
-    private static func duration(_ milliseconds: Int64) -> String {
+    private static func formatDuration(_ milliseconds: Int64) -> String {
         milliseconds < 10_000 ? "\(milliseconds) ms" : "\(milliseconds / 1000) s"
     }
 }

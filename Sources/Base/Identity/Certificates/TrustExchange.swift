@@ -10,7 +10,7 @@
 import Primitives
 
 /// A host's request for an issuer certificate.
-package struct TrustRequest: Hashable, Sendable {
+package struct IssuerCertificateRequest: Hashable, Sendable {
     /// The host's name, which is a single DNS label.
     package let host: String
     package let issuerKey: SigningPublicKey
@@ -20,7 +20,7 @@ package struct TrustRequest: Hashable, Sendable {
         self.issuerKey = issuerKey
     }
 
-    private enum Key {
+    private enum FieldKey {
         static let host: UInt64 = 2
         static let issuerKey: UInt64 = 3
     }
@@ -28,8 +28,8 @@ package struct TrustRequest: Hashable, Sendable {
     /// Returns the encoded request, signed with the issuer's key to prove that the host holds it.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
         var written = VersionedFields()
-        written.known[Key.host] = .text(host)
-        written.known[Key.issuerKey] = .bytes(issuerKey.bytes)
+        written.known[FieldKey.host] = .text(host)
+        written.known[FieldKey.issuerKey] = .bytes(issuerKey.bytes)
         return SignedBytes(body: written.encoded(), context: .trustRequest, signedBy: key).encoded()
     }
 
@@ -38,9 +38,9 @@ package struct TrustRequest: Hashable, Sendable {
         do throws(CBORError) {
             let signed = try SignedBytes(canonical: bytes)
             let fields = try CBORFields(try CBOR(canonical: signed.body), of: "trust request")
-            host = try fields.text(Key.host, "host")
+            host = try fields.text(FieldKey.host, "host")
             guard WorkloadName.isDNSLabel(host),
-                let key = SigningPublicKey(try fields.bytes(Key.issuerKey, "issuer key", count: 32)),
+                let key = SigningPublicKey(try fields.bytes(FieldKey.issuerKey, "issuer key", count: 32)),
                 signed.isValid(context: .trustRequest, signedBy: key)
             else { throw .unexpected(field: "host, issuer key or signature") }
             issuerKey = key
@@ -48,7 +48,7 @@ package struct TrustRequest: Hashable, Sendable {
     }
 }
 
-/// The answer to a `TrustRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
+/// The answer to a `IssuerCertificateRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
 package struct TrustGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey
@@ -81,13 +81,13 @@ package struct TrustGrant: Hashable, Sendable {
 
     /// Returns why the grant is unusable, or nil if it contains an unexpired issuer certificate for `key` that a root of its
     /// bundle has signed.
-    package func validationError(to key: SigningPublicKey, at now: WallTime) -> String? {
+    package func validationError(forIssuerKey key: SigningPublicKey, at now: WallTime) -> String? {
         if issuer.kind != .issuer { return "the grant contains no issuer certificate" }
         if issuer.signingKey != key { return "the grant was issued for another request" }
         if issuer.trustDomain != bundle.trustDomain {
             return "the grant's certificate belongs to another trust domain"
         }
-        guard let root = bundle.root(of: issuer) else {
+        guard let root = bundle.signingRoot(of: issuer) else {
             return "the grant's certificate isn't signed by a root in its trust bundle"
         }
         if now >= issuer.notAfter || now >= root.notAfter { return "the grant's certificate has expired" }

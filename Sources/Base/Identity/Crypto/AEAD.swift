@@ -21,10 +21,10 @@ package class AEAD {
     package let cipher: NoiseCipher
     private let key: SecretBytes
     private let usesBulkCipher: Bool
-    private var sealing = BulkCipher.untried
-    private var opening = BulkCipher.untried
+    private var sealing = LibcryptoCipherState.untried
+    private var opening = LibcryptoCipherState.untried
 
-    private enum BulkCipher {
+    private enum LibcryptoCipherState {
         case untried
         case unavailable
         case ready(OpaquePointer)
@@ -69,7 +69,7 @@ package class AEAD {
     ) {
         let count = header.count + payload.count
         precondition(out.count >= count + AEAD.tagByteCount, "no room for the sealed bytes")
-        if count >= AEAD.bulkByteCountMinimum, let cipher = sealingCipher() {
+        if count >= AEAD.bulkByteCountMinimum, let cipher = libcryptoSealingContext() {
             let sealed = withNonce(nonce) {
                 mesh_bulk_seal(
                     cipher, $0, associatedData.baseAddress, associatedData.count, header.baseAddress,
@@ -108,7 +108,7 @@ package class AEAD {
         guard count >= 0 else { throw .truncated }
         precondition(out.count >= count, "no room for the opened bytes")
         let opened: Bool
-        if count >= AEAD.bulkByteCountMinimum, let cipher = openingCipher() {
+        if count >= AEAD.bulkByteCountMinimum, let cipher = libcryptoOpeningContext() {
             opened = withNonce(nonce) {
                 mesh_bulk_open(
                     cipher, $0, associatedData.baseAddress, associatedData.count, ciphertext.baseAddress,
@@ -174,24 +174,24 @@ extension UnsafeRawBufferPointer {
 /// Loads libcrypto now, so that the first large record isn't delayed. Returns false if libcrypto is missing; libsodium is then
 /// used instead, at about 40 % of the speed.
 @discardableResult
-package func prepareBulkCipher() -> Bool { mesh_bulk_load() == 1 }
+package func preloadLibcrypto() -> Bool { mesh_bulk_load() == 1 }
 
 // MARK: - Library selection
 
 extension AEAD {
-    private func sealingCipher() -> OpaquePointer? {
-        if case .untried = sealing { sealing = makeBulkCipher(encrypts: 1) }
+    private func libcryptoSealingContext() -> OpaquePointer? {
+        if case .untried = sealing { sealing = makeLibcryptoCipher(encrypts: 1) }
         guard case .ready(let cipher) = sealing else { return nil }
         return cipher
     }
 
-    private func openingCipher() -> OpaquePointer? {
-        if case .untried = opening { opening = makeBulkCipher(encrypts: 0) }
+    private func libcryptoOpeningContext() -> OpaquePointer? {
+        if case .untried = opening { opening = makeLibcryptoCipher(encrypts: 0) }
         guard case .ready(let cipher) = opening else { return nil }
         return cipher
     }
 
-    private func makeBulkCipher(encrypts: Int32) -> BulkCipher {
+    private func makeLibcryptoCipher(encrypts: Int32) -> LibcryptoCipherState {
         guard usesBulkCipher,
             let schedule = key.withUnsafeBytes({ mesh_bulk_new(cipher.bulkKind, $0.octets!, encrypts) })
         else { return .unavailable }

@@ -56,7 +56,7 @@ extension NoiseHash {
     ) {
         precondition(key.count <= blockByteCount && first.count <= 64)
         // The scratch buffer holds the padded key, followed by the inner hash's message.
-        withScratch(count: blockByteCount + 65) { scratch in
+        withZeroedScratchBuffer(count: blockByteCount + 65) { scratch in
             let pad = UnsafeMutableRawBufferPointer(rebasing: scratch[..<blockByteCount])
             let text = UnsafeMutableRawBufferPointer(rebasing: scratch[blockByteCount...])
             pad.copyMemory(from: key)
@@ -69,7 +69,7 @@ extension NoiseHash {
             }
             let inner = UnsafeMutableRawBufferPointer(rebasing: text[..<hashByteCount])
             let joined = UnsafeRawBufferPointer(rebasing: text[..<textCount])
-            withScratch(count: hashByteCount) {
+            withZeroedScratchBuffer(count: hashByteCount) {
                 hash(UnsafeRawBufferPointer(pad), joined, into: $0)
                 inner.copyMemory(from: UnsafeRawBufferPointer($0))
             }
@@ -84,7 +84,7 @@ extension NoiseHash {
     package static func hkdf(
         chainingKey: SecretBytes, input: UnsafeRawBufferPointer, outputCount: UInt8
     ) -> [SecretBytes] {
-        withScratch(count: hashByteCount) { temporaryKey in
+        withZeroedScratchBuffer(count: hashByteCount) { temporaryKey in
             chainingKey.withUnsafeBytes {
                 authenticationCode(key: $0, input, nil, into: temporaryKey)
             }
@@ -108,7 +108,7 @@ extension NoiseHash {
 }
 
 /// Calls `body` with a zeroed temporary buffer, and zeroes the buffer again afterwards.
-private func withScratch<Result>(
+private func withZeroedScratchBuffer<Result>(
     count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Result
 ) -> Result {
     withUnsafeTemporaryAllocation(byteCount: count, alignment: 16) { scratch in

@@ -5,7 +5,7 @@ import Primitives
 /// The structure is transmitted as the exact bytes that were signed, so that relaying or storing it never requires re-encoding.
 /// The signature also covers a context string, so that bytes signed as one kind of structure are never valid as another.
 package struct SignedBytes: Hashable, Sendable {
-    package enum Context: String, Sendable {
+    package enum SignatureContext: String, Sendable {
         case certificate = "mesh/1 certificate"
         case announcement = "mesh/1 announcement"
         case tombstone = "mesh/1 tombstone"
@@ -31,9 +31,9 @@ package struct SignedBytes: Hashable, Sendable {
     /// The 64-byte Ed25519 signature.
     package let signature: [UInt8]
 
-    package init(body: [UInt8], context: Context, signedBy key: SigningKeyPair) {
+    package init(body: [UInt8], context: SignatureContext, signedBy key: SigningKeyPair) {
         self.body = body
-        signature = key.sign(SignedBytes.message(body, context))
+        signature = key.sign(SignedBytes.messageToSign(body, context))
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
@@ -44,11 +44,11 @@ package struct SignedBytes: Hashable, Sendable {
 
     package func encoded() -> [UInt8] { CBOR.array([.bytes(body), .bytes(signature)]).encoded() }
 
-    package func isValid(context: Context, signedBy key: SigningPublicKey) -> Bool {
-        key.isValid(signature: signature, over: SignedBytes.message(body, context))
+    package func isValid(context: SignatureContext, signedBy key: SigningPublicKey) -> Bool {
+        key.isValid(signature: signature, over: SignedBytes.messageToSign(body, context))
     }
 
-    private static func message(_ body: [UInt8], _ context: Context) -> [UInt8] {
+    private static func messageToSign(_ body: [UInt8], _ context: SignatureContext) -> [UInt8] {
         Array(context.rawValue.utf8) + [0] + body
     }
 }

@@ -34,7 +34,7 @@ package struct FlowHandle: SequentialIdentifier, Comparable {
 }
 
 /// Identifies a query from the workload's DNS resolver. The I/O layer assigns the number.
-package struct QueryID: Hashable, Sendable {
+package struct DNSQueryID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
 }

@@ -18,15 +18,15 @@ package enum TopicName {
 
     /// The workload of a service topic; nil for another topic.
     package static func workload(ofService topic: String) -> WorkloadName? {
-        workload(of: topic, under: "svc")
+        workload(ofTopic: topic, prefix: "svc")
     }
 
     /// Returns the workload that a service or state topic belongs to, or nil for any other topic.
-    package static func owner(of topic: String) -> WorkloadName? {
-        workload(of: topic, under: "svc") ?? workload(of: topic, under: "state")
+    package static func owningWorkload(of topic: String) -> WorkloadName? {
+        workload(ofTopic: topic, prefix: "svc") ?? workload(ofTopic: topic, prefix: "state")
     }
 
-    private static func workload(of topic: String, under prefix: String) -> WorkloadName? {
+    private static func workload(ofTopic topic: String, prefix: String) -> WorkloadName? {
         let parts = topic.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 3, parts[0] == prefix else { return nil }
         return try? WorkloadName(namespace: parts[1], name: parts[2])
@@ -35,7 +35,7 @@ package enum TopicName {
     /// Returns whether `topic` is a valid name: it has 1 to 255 bytes, and names a valid workload if it starts with `svc/` or `state/`.
     package static func isValidName(_ topic: String) -> Bool {
         (1...Limits.topicNameBytesMaximum).contains(topic.utf8.count)
-            && (!(topic.hasPrefix("svc/") || topic.hasPrefix("state/")) || owner(of: topic) != nil)
+            && (!(topic.hasPrefix("svc/") || topic.hasPrefix("state/")) || owningWorkload(of: topic) != nil)
     }
 }
 

@@ -11,13 +11,13 @@
 import Primitives
 
 package struct UserWorkloadRules: Equatable, Sendable {
-    private struct Line: Equatable, Sendable {
+    private struct UserRuleLine: Equatable, Sendable {
         /// A user name, a numeric user id, or `*` for all users.
         var user: String
         var patterns: [IdentityPattern]
     }
 
-    private var lines: [Line] = []
+    private var lines: [UserRuleLine] = []
     /// The names of the host's user accounts, by user id.
     private var accounts: [UInt32: String]
 
@@ -47,7 +47,7 @@ package struct UserWorkloadRules: Equatable, Sendable {
                 else { throw UserWorkloadRulesError(line: index + 1, text: word) }
                 patterns.append(pattern)
             }
-            lines.append(Line(user: user, patterns: patterns))
+            lines.append(UserRuleLine(user: user, patterns: patterns))
         }
     }
 

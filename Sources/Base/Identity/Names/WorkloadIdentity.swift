@@ -116,15 +116,15 @@ package struct TrustDomainID: Hashable, Sendable, CustomStringConvertible {
 ///
 /// A `*` matches one whole part. A leading `trust-domain/` must name the local trust domain.
 package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
-    package enum Part: Hashable, Sendable {
+    package enum NameComponent: Hashable, Sendable {
         case exactly(String)
         case any
     }
 
-    package let namespace: Part
-    package let name: Part
+    package let namespace: NameComponent
+    package let name: NameComponent
 
-    package init(namespace: Part, name: Part) {
+    package init(namespace: NameComponent, name: NameComponent) {
         self.namespace = namespace
         self.name = name
     }
@@ -144,16 +144,20 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
             parts.removeFirst()
         }
         switch parts.count {
-        case 1: self.init(namespace: .exactly(own), name: try IdentityPattern.part(parts[0], in: text))
+        case 1:
+            self.init(
+                namespace: .exactly(own), name: try IdentityPattern.parseComponent(parts[0], inPattern: text))
         case 2:
             self.init(
-                namespace: try IdentityPattern.part(parts[0], in: text),
-                name: try IdentityPattern.part(parts[1], in: text))
+                namespace: try IdentityPattern.parseComponent(parts[0], inPattern: text),
+                name: try IdentityPattern.parseComponent(parts[1], inPattern: text))
         default: throw .invalidPattern(text)
         }
     }
 
-    private static func part(_ text: String, in whole: String) throws(IdentityError) -> Part {
+    private static func parseComponent(_ text: String, inPattern whole: String) throws(IdentityError)
+        -> NameComponent
+    {
         if text == "*" { return .any }
         guard WorkloadName.isDNSLabel(text) else { throw .invalidPattern(whole) }
         return .exactly(text)
@@ -163,7 +167,7 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
         IdentityPattern.matches(namespace, workload.namespace) && IdentityPattern.matches(name, workload.name)
     }
 
-    private static func matches(_ part: Part, _ text: String) -> Bool {
+    private static func matches(_ part: NameComponent, _ text: String) -> Bool {
         switch part {
         case .any: true
         case .exactly(let wanted): wanted == text
@@ -171,12 +175,12 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        func spell(_ part: Part) -> String {
+        func componentText(_ part: NameComponent) -> String {
             switch part {
             case .any: "*"
             case .exactly(let text): text
             }
         }
-        return "\(spell(namespace))/\(spell(name))"
+        return "\(componentText(namespace))/\(componentText(name))"
     }
 }

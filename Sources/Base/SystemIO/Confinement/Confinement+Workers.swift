@@ -15,14 +15,16 @@ extension Confinement {
     /// CAP_CHOWN, CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_FOWNER, CAP_FSETID, and CAP_SETFCAP.
     private static let fileCapabilities: UInt64 = 0b1_1111 | 1 << 31
 
-    package static func enterAsParser() -> [SystemError] { enter(keeping: 0, parserCalls) }
+    package static func confineParserProcess() -> [SystemError] {
+        confineProcess(keepingCapabilities: 0, allowing: parserCalls)
+    }
 
-    package static func enterAsVolumeFiles() -> [SystemError] {
-        enter(keeping: fileCapabilities, volumeFilesCalls)
+    package static func confineVolumeFilesProcess() -> [SystemError] {
+        confineProcess(keepingCapabilities: fileCapabilities, allowing: volumeFilesCalls)
     }
 
     /// Writes the confinement steps that failed to standard error, for a process that logs there.
-    package static func log(_ failures: [SystemError]) {
+    package static func logFailures(_ failures: [SystemError]) {
         for failure in failures {
             let line: String = "mesh: this process isn't fully confined: \(failure); see mesh check\n"
             _ = write(STDERR_FILENO, line, line.utf8.count)
@@ -62,7 +64,8 @@ extension SystemCalls {
             SystemCall("linkat", SYS_linkat, because: "unpacking: files"),
             SystemCall("symlinkat", SYS_symlinkat, because: "unpacking: links"),
             SystemCall(
-                "mknodat", SYS_mknodat, .has(2, Int32(S_IFIFO)), only: "named pipes", because: "unpacking"),
+                "mknodat", SYS_mknodat, .hasAllBits(2, Int32(S_IFIFO)), only: "named pipes",
+                because: "unpacking"),
             SystemCall("fchownat", SYS_fchownat, because: "unpacking: owners"),
             SystemCall("utimensat", SYS_utimensat, because: "unpacking: times"),
         ] + oldVolumeTrees
@@ -75,7 +78,7 @@ extension SystemCalls {
             SystemCall("link", SYS_link, because: "unpacking: files"),
             SystemCall("symlink", SYS_symlink, because: "unpacking: links"),
             SystemCall(
-                "mknod", SYS_mknod, .has(1, Int32(S_IFIFO)), only: "named pipes", because: "unpacking"),
+                "mknod", SYS_mknod, .hasAllBits(1, Int32(S_IFIFO)), only: "named pipes", because: "unpacking"),
             SystemCall("lchown", SYS_lchown, because: "unpacking: owners"),
         ]
     #else

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   `enter` is called while the process has one thread; threads that it starts later inherit everything. The steps are, in order:
+//   `confineProcess` is called while the process has one thread; threads that it starts later inherit everything. The steps are, in order:
 //   disable core dumps and tracing by the same user; drop all capabilities but the named ones; forbid gaining privileges through
 //   exec; and finally install the system call allowlist, which lacks the calls that could undo these steps. A call that isn't on
 //   the list fails with EPERM, and the kernel logs it. A call that mesh never makes but an attacker needs
@@ -20,17 +20,19 @@ package enum Confinement {
     ///   - capabilities: the capabilities to keep, as a mask of 1 << CAP_… bits.
     ///   - calls: all system calls that the process and its children will make.
     /// - Returns: the steps that failed, for logging.
-    package static func enter(keeping capabilities: UInt64, _ calls: [SystemCall]) -> [SystemError] {
+    package static func confineProcess(keepingCapabilities capabilities: UInt64, allowing calls: [SystemCall])
+        -> [SystemError]
+    {
         var failures: [SystemError] = []
-        func attempt(_ stage: String, _ result: Int32) {
+        func recordIfFailed(_ stage: String, _ result: Int32) {
             if result != 0 { failures.append(SystemError(stage)) }
         }
-        attempt("disable tracing", mesh_set_dumpable(0))
+        recordIfFailed("disable tracing", mesh_set_dumpable(0))
         var none = rlimit(rlim_cur: 0, rlim_max: 0)
-        attempt("disable core dumps", setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none))
-        attempt("drop capabilities", mesh_keep_capabilities(capabilities))
-        attempt("forbid new privileges", mesh_set_no_new_privileges())
-        attempt("filter system calls", installSeccompFilter(calls))
+        recordIfFailed("disable core dumps", setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none))
+        recordIfFailed("drop capabilities", mesh_keep_capabilities(capabilities))
+        recordIfFailed("forbid new privileges", mesh_set_no_new_privileges())
+        recordIfFailed("filter system calls", installSeccompFilter(calls))
         return failures
     }
 

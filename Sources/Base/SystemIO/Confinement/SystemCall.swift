@@ -21,15 +21,15 @@ package struct SystemCall: Sendable {
             ArgumentCondition(index: index, mask: .max, value: UInt32(bitPattern: value))
         }
         /// Requires the argument at `index` to have all of `bits` set.
-        package static func has(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
+        package static func hasAllBits(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
             ArgumentCondition(index: index, mask: UInt32(bitPattern: bits), value: UInt32(bitPattern: bits))
         }
         /// Requires the argument at `index` to have none of `bits` set.
-        package static func lacks(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
+        package static func hasNoBits(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
             ArgumentCondition(index: index, mask: UInt32(bitPattern: bits), value: 0)
         }
         /// Requires the given socket type, ignoring the SOCK_CLOEXEC and SOCK_NONBLOCK flags.
-        package static func type(_ type: __socket_type) -> ArgumentCondition {
+        package static func socketType(_ type: __socket_type) -> ArgumentCondition {
             let flags = SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
             return ArgumentCondition(index: 1, mask: ~flags, value: type.rawValue)
         }

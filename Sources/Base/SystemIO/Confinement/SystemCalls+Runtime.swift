@@ -18,7 +18,8 @@ extension SystemCalls {
 
     private static let keysAndLibraries: [SystemCall] = [
         SystemCall(
-            "mmap", SYS_mmap, .lacks(2, PROT_WRITE), .lacks(3, MAP_ANONYMOUS), only: "a file, not writable",
+            "mmap", SYS_mmap, .hasNoBits(2, PROT_WRITE), .hasNoBits(3, MAP_ANONYMOUS),
+            only: "a file, not writable",
             because: "libcrypto, and modules of the host's resolver, are loaded when they are first needed"),
         SystemCall("mlock", SYS_mlock, because: "keys that are never swapped out"),
         SystemCall("munlock", SYS_munlock, because: "keys that are never swapped out"),
@@ -27,10 +28,10 @@ extension SystemCalls {
     private static let memory: [SystemCall] = [
         SystemCall("brk", SYS_brk, because: "malloc's heap"),
         SystemCall(
-            "mmap", SYS_mmap, .lacks(2, PROT_EXEC), only: "not executable",
+            "mmap", SYS_mmap, .hasNoBits(2, PROT_EXEC), only: "not executable",
             because: "malloc, stacks of threads"),
         SystemCall(
-            "mprotect", SYS_mprotect, .lacks(2, PROT_EXEC), only: "not executable",
+            "mprotect", SYS_mprotect, .hasNoBits(2, PROT_EXEC), only: "not executable",
             because: "malloc, guard pages, relocations of a loaded library"),
         SystemCall("munmap", SYS_munmap, because: "malloc, stacks of threads"),
         SystemCall("mremap", SYS_mremap, because: "realloc"),
@@ -47,7 +48,7 @@ extension SystemCalls {
 
     private static let threads: [SystemCall] = [
         SystemCall(
-            "clone", SYS_clone, .has(0, threadFlags), .lacks(0, namespaceFlags), only: "threads",
+            "clone", SYS_clone, .hasAllBits(0, threadFlags), .hasNoBits(0, namespaceFlags), only: "threads",
             because: "threads"),
         SystemCall("futex", SYS_futex, because: "locks"),
         SystemCall("set_robust_list", SYS_set_robust_list, because: "thread startup"),

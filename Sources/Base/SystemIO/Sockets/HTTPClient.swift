@@ -5,7 +5,7 @@ import Primitives
 
 package enum HTTPClient {
     /// A request, and as much of its response as has arrived.
-    package struct Call {
+    package struct PendingHTTPRequest {
         package let socket: Int32
         package private(set) var received: [UInt8] = []
         /// Whether the server has closed the connection, or reading from it has failed.
@@ -58,8 +58,9 @@ package enum HTTPClient {
     ///   - calls: each continues until its server closes, the timeout expires, or `isEnough` returns true.
     ///   - milliseconds: nil for no timeout.
     ///   - isEnough: returns whether the bytes received so far suffice. It must also enforce a size limit.
-    package static func run(_ calls: [Call], milliseconds: Int?, until isEnough: ([UInt8]) -> Bool) -> [Call]
-    {
+    package static func performConcurrently(
+        _ calls: [PendingHTTPRequest], milliseconds: Int?, until isEnough: ([UInt8]) -> Bool
+    ) -> [PendingHTTPRequest] {
         let deadline = milliseconds.map { Poll.Deadline(milliseconds: $0) }
         var calls = calls
         var open = Array(calls.indices)
@@ -76,10 +77,11 @@ package enum HTTPClient {
         return calls
     }
 
-    package static func call(
+    package static func sendRequest(
         _ request: [UInt8], on socket: Int32, milliseconds: Int?, until isEnough: ([UInt8]) -> Bool
-    ) -> Call {
-        run([Call(request, on: socket)], milliseconds: milliseconds, until: isEnough)[0]
+    ) -> PendingHTTPRequest {
+        performConcurrently(
+            [PendingHTTPRequest(request, on: socket)], milliseconds: milliseconds, until: isEnough)[0]
     }
 }
 
@@ -90,7 +92,7 @@ extension HTTPMessageHead {
         var bytes: [UInt8] = []
         while bytes.count <= limit, let piece = Socket.receive(from: socket, atMost: 4_096), !piece.isEmpty {
             bytes += piece
-            if let parts = split(bytes, searched: bytes.count - piece.count) { return parts }
+            if let parts = splitAtEmptyLine(bytes, alreadyScanned: bytes.count - piece.count) { return parts }
         }
         return nil
     }

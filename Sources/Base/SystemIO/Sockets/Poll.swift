@@ -61,13 +61,13 @@ package enum Poll {
     }
 
     /// Returns the source's pending events without waiting, or 0 if there are none.
-    package static func events(of source: Source) -> Int32 {
+    package static func pendingEvents(of source: Source) -> Int32 {
         var entry = source.entry
         return poll(&entry, 1, 0) == 1 ? Int32(entry.revents) : 0
     }
 
     /// Returns whether a read would return without blocking.
-    package static func hasInput(_ descriptor: Int32) -> Bool { events(of: .input(descriptor)) != 0 }
+    package static func hasInput(_ descriptor: Int32) -> Bool { pendingEvents(of: .input(descriptor)) != 0 }
 }
 
 extension Poll {

@@ -9,20 +9,20 @@ extension Socket {
     ///
     /// Every socket that forwards another connection's bytes has this option until the other connection's FIN is forwarded. A
     /// truncated stream therefore never looks complete to its receiver.
-    package static func resetOnClose(_ socket: Int32, _ isOn: Bool = true) {
+    package static func setResetOnClose(_ socket: Int32, _ isOn: Bool = true) {
         var value = linger(l_onoff: isOn ? 1 : 0, l_linger: 0)
         setsockopt(socket, SOL_SOCKET, SO_LINGER, &value, socklen_t(MemoryLayout<linger>.size))
     }
 
     /// Closes with a reset instead of a FIN.
     package static func abort(_ socket: Int32) {
-        resetOnClose(socket)
+        setResetOnClose(socket)
         close(socket)
     }
 
     /// Sends a FIN after the queued bytes. The kernel delivers both even if this process dies.
     package static func shutDownWriting(_ socket: Int32) {
-        resetOnClose(socket, false)
+        setResetOnClose(socket, false)
         shutdown(socket, Int32(SHUT_WR))
     }
 
@@ -37,7 +37,7 @@ extension Socket {
 
     /// Returns whether the socket has a pending error. Unlike `pendingError(of:)`, this leaves the error for the next read to find.
     package static func hasFailed(_ socket: Int32) -> Bool {
-        Poll.events(of: .input(socket)) & POLLERR != 0
+        Poll.pendingEvents(of: .input(socket)) & POLLERR != 0
     }
 
     /// Returns whether a read result of 0 means a FIN rather than a reset.
@@ -45,7 +45,7 @@ extension Socket {
     /// The kernel reports a reset once, and later reads return 0. The error is EPIPE only if a FIN preceded the reset.
     ///
     /// - Parameter error: the errno that an earlier call on the socket returned, or 0.
-    package static func isEndClean(after error: Int32) -> Bool { error == 0 || error == EPIPE }
+    package static func isEOFCleanClose(afterError error: Int32) -> Bool { error == 0 || error == EPIPE }
 
     /// Reads everything that has arrived, without waiting.
     ///
@@ -63,7 +63,7 @@ extension Socket {
                     socket, buffer.baseAddress.map { $0 + filled }, capacity - filled, Int32(MSG_DONTWAIT))
                 if count < 0, errno == EINTR { continue }
                 guard count > 0 else {
-                    hasEnd = count == 0 && isEndClean(after: error)
+                    hasEnd = count == 0 && isEOFCleanClose(afterError: error)
                     return
                 }
                 filled += count
@@ -75,7 +75,7 @@ extension Socket {
     // MARK: Queues
 
     /// The ioctl requests FIONREAD, SIOCOUTQ and SIOCOUTQNSD.
-    private enum Queue: UInt32 {
+    private enum KernelQueue: UInt32 {
         case unread = 0x541B
         case unacknowledged = 0x5411
         case unsent = 0x894B
@@ -98,7 +98,7 @@ extension Socket {
         return isFinished ? max(0, count - 1) : count
     }
 
-    private static func length(of queue: Queue, _ socket: Int32) -> Int? {
+    private static func length(of queue: KernelQueue, _ socket: Int32) -> Int? {
         var count: Int32 = 0
         return ioctl(socket, UInt(queue.rawValue), &count) == 0 ? Int(count) : nil
     }

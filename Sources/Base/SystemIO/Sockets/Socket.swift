@@ -58,7 +58,7 @@ package enum Socket {
         prepare(socket)
         let code = connect(socket, to: address)
         // On a blocking socket, EINPROGRESS means that the timeout has expired.
-        return keep(socket, unless: code == EINPROGRESS && !isBlocking ? 0 : code)
+        return closeIfFailed(socket, errorCode: code == EINPROGRESS && !isBlocking ? 0 : code)
     }
 
     /// Creates a socket and binds it.
@@ -70,7 +70,7 @@ package enum Socket {
     ) -> Int32? {
         guard let socket = make(address.socketFamily, kind, isBlocking: isBlocking) else { return nil }
         prepare(socket)
-        return keep(socket, unless: bind(socket, to: address))
+        return closeIfFailed(socket, errorCode: bind(socket, to: address))
     }
 
     /// Creates a socket, binds it, and starts listening.
@@ -83,10 +83,10 @@ package enum Socket {
         guard let socket = bound(to: address, kind, isBlocking: isBlocking, prepare: prepare) else {
             return nil
         }
-        return keep(socket, unless: listen(socket, backlog: backlog))
+        return closeIfFailed(socket, errorCode: listen(socket, backlog: backlog))
     }
 
-    private static func keep(_ socket: Int32, unless code: Int32) -> Int32? {
+    private static func closeIfFailed(_ socket: Int32, errorCode code: Int32) -> Int32? {
         guard code != 0 else { return socket }
         close(socket)
         errno = code
@@ -111,7 +111,7 @@ package enum Socket {
 
     /// Accepts a connection as a non-blocking socket. `source` is nil for a Unix socket.
     package static func accept(from listener: Int32) -> (socket: Int32, source: Endpoint?)? {
-        let (socket, source) = Endpoint.filled { Int(mesh_accept_peer(listener, $0, $1)) }
+        let (socket, source) = Endpoint.capturingAddress { Int(mesh_accept_peer(listener, $0, $1)) }
         return socket >= 0 ? (Int32(socket), source) : nil
     }
 
@@ -170,7 +170,9 @@ package enum Socket {
         from socket: Int32, into buffer: inout [UInt8], atMost limit: Int = .max
     ) -> (count: Int, sender: Endpoint?)? {
         let room = min(limit, buffer.count)
-        let (count, sender) = Endpoint.filled { recvfrom(socket, &buffer, room, Int32(MSG_DONTWAIT), $0, $1) }
+        let (count, sender) = Endpoint.capturingAddress {
+            recvfrom(socket, &buffer, room, Int32(MSG_DONTWAIT), $0, $1)
+        }
         return count >= 0 ? (count, sender) : nil
     }
 }

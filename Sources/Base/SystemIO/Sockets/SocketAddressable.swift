@@ -44,15 +44,15 @@ extension Endpoint: SocketAddressable {
 
     /// Decodes a `sockaddr_in` or `sockaddr_in6`. An IPv4-mapped address (`::ffff:…`) becomes IPv4.
     package init?(raw: UnsafeRawBufferPointer) {
-        func number<Number: FixedWidthInteger>(at offset: Int) -> Number {
+        func bigEndianNumber<Number: FixedWidthInteger>(at offset: Int) -> Number {
             Number(bigEndian: raw.loadUnaligned(fromByteOffset: offset, as: Number.self))
         }
         guard raw.count >= 8 else { return nil }
-        let port: UInt16 = number(at: 2)
+        let port: UInt16 = bigEndianNumber(at: 2)
         switch Int32(raw.loadUnaligned(as: sa_family_t.self)) {
-        case AF_INET: self.init(IPAddress(v4: number(at: 4)), port)
+        case AF_INET: self.init(IPAddress(v4: bigEndianNumber(at: 4)), port)
         case AF_INET6 where raw.count >= 24:
-            let (high, low): (UInt64, UInt64) = (number(at: 8), number(at: 16))
+            let (high, low): (UInt64, UInt64) = (bigEndianNumber(at: 8), bigEndianNumber(at: 16))
             let isMapped = high == 0 && low >> 32 == 0xFFFF
             self.init(
                 isMapped
@@ -63,8 +63,8 @@ extension Endpoint: SocketAddressable {
 
     /// Runs a system call that fills in a `sockaddr`, and returns its result and the endpoint. A negative result means failure.
     @inline(__always)
-    static func filled(
-        by call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
+    static func capturingAddress(
+        from call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
     ) -> (result: Int, endpoint: Endpoint?) {
         withUnsafeTemporaryAllocation(byteCount: 128, alignment: 8) { raw in
             var size = socklen_t(raw.count)
@@ -96,7 +96,7 @@ package struct ResolvedAddress: SocketAddressable {
     /// Resolves a host to all its addresses, blocking until the resolver answers.
     ///
     /// - Parameter isNumeric: whether to accept only numeric addresses, and reject names.
-    package static func all(
+    package static func resolveAll(
         of host: String, port: UInt16? = nil, family: Int32 = AF_UNSPEC, isNumeric: Bool = false
     ) throws(Failure) -> [ResolvedAddress] {
         var hints = addrinfo()

@@ -23,7 +23,7 @@ package struct ChannelRule: Hashable, Sendable {
         if let index = text.lastIndex(of: "@") {
             channels = String(text[..<index])
             do throws(ConfigurationError) {
-                peers = try ConfigurationGrammar.pattern(
+                peers = try ConfigurationGrammar.parseWorkloadPattern(
                     String(text[text.index(after: index)...]), namespace: namespace, trustDomain: trustDomain)
             } catch {
                 throw ConfigurationError(
@@ -53,12 +53,12 @@ package struct ChannelRule: Hashable, Sendable {
 
     /// Returns whether the rule applies to the peer `workload`. The rule never applies to `own`, the workload that has the rule,
     /// because its own replicas share all channels.
-    package func applies(_ workload: WorkloadName, own: WorkloadName) -> Bool {
+    package func applies(toPeer workload: WorkloadName, ownWorkload own: WorkloadName) -> Bool {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }
 
     /// Returns the namespace of the rule's peers, or nil if they may be in any namespace.
-    package func namespace(own: WorkloadName) -> String? {
+    package func peerNamespace(ownWorkload own: WorkloadName) -> String? {
         guard let peers else { return own.namespace }
         if case .exactly(let name) = peers.namespace { return name }
         return nil
@@ -83,8 +83,8 @@ extension WorkloadConfiguration {
     package var hasChannels: Bool { !publishes.isEmpty || !subscribes.isEmpty }
 
     /// Returns the channel patterns of the rules that apply to `peer`.
-    package func channels(of rules: [ChannelRule], for peer: WorkloadName) -> [String] {
-        rules.filter { $0.applies(peer, own: workload) }.map(\.channels)
+    package func channelPatterns(of rules: [ChannelRule], for peer: WorkloadName) -> [String] {
+        rules.filter { $0.applies(toPeer: peer, ownWorkload: workload) }.map(\.channels)
     }
 }
 

@@ -5,7 +5,7 @@ import Primitives
 
 extension WorkloadConfiguration {
     /// A configuration value that contradicts another value.
-    package struct Contradiction: Hashable, Sendable {
+    package struct ValidationIssue: Hashable, Sendable {
         /// The key in the config file, and the index of the offending entry.
         package let key: String
         package let index: Int
@@ -13,8 +13,8 @@ extension WorkloadConfiguration {
     }
 
     /// Returns all contradictions between the configuration's values; empty if there are none.
-    package func contradictions() -> [Contradiction] {
-        var found: [Contradiction] = []
+    package func contradictions() -> [ValidationIssue] {
+        var found: [ValidationIssue] = []
         found += duplicateEntryErrors("serves", serves.map(\.description))
         found += duplicateEntryErrors(
             "accepts", accepts.map { $0.requests.isEmpty ? "\($0.from)" : $0.spellingWithRequests })
@@ -31,27 +31,27 @@ extension WorkloadConfiguration {
         found += publishTargetErrors()
         found += programContradictions()
         found += missingImageErrors()
-        found += missingTimeErrors()
+        found += missingScheduleTimeErrors()
         found += missingImageTagErrors()
         if let error = placement.autoscalingError {
-            found.append(Contradiction(key: "instances", index: 0, error: error))
+            found.append(ValidationIssue(key: "instances", index: 0, error: error))
         }
         if let error = placement.data.backup?.contradiction {
-            found.append(Contradiction(key: "backup", index: 0, error: error))
+            found.append(ValidationIssue(key: "backup", index: 0, error: error))
         }
         found += channelContradictions()
         return found
     }
 
     /// Returns warnings about values that are valid, but probably don't mean what their author intended.
-    package func warnings() -> [Contradiction] {
-        var found: [Contradiction] = []
+    package func warnings() -> [ValidationIssue] {
+        var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() {
             guard case .exactly(let name) = accept.from.name,
                 ["all", "any", "anyone", "everybody", "everyone", "public"].contains(name)
             else { continue }
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: "accepts", index: index,
                     error: ConfigurationError(
                         "accepts matches only a workload literally named \(name)",
@@ -64,7 +64,7 @@ extension WorkloadConfiguration {
                     host)
             else { continue }
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: "egress", index: index,
                     error: ConfigurationError(
                         "egress matches only a host literally named \(host)",
@@ -74,7 +74,7 @@ extension WorkloadConfiguration {
         found += httpWarnings()
         if consistency == .strong, placement.count == .number(2) {
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: "instances", index: 0,
                     error: ConfigurationError(
                         "strong state with two instances is unavailable while either is down",
@@ -82,7 +82,7 @@ extension WorkloadConfiguration {
         }
         if let telemetry, telemetry.base.hasSuffix("/v1/traces") {
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: "otlp", index: 0,
                     error: ConfigurationError(
                         "otlp ends in /v1/traces, so spans are posted to \(telemetry.path)",
@@ -91,18 +91,18 @@ extension WorkloadConfiguration {
         return found
     }
 
-    func duplicateEntryErrors(_ key: String, _ entries: [String]) -> [Contradiction] {
+    func duplicateEntryErrors(_ key: String, _ entries: [String]) -> [ValidationIssue] {
         var seen: Set<String> = []
-        var found: [Contradiction] = []
+        var found: [ValidationIssue] = []
         for (index, entry) in entries.enumerated() where !seen.insert(entry).inserted {
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: key, index: index,
                     error: ConfigurationError("\(key) lists \(entry) twice", fix: "keep one of them")))
         }
         if entries.count > Limits.configurationListMaximum {
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: key, index: Limits.configurationListMaximum,
                     error: ConfigurationError(
                         "\(key) has \(entries.count) entries",
@@ -112,26 +112,26 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the contradictions in the `programs` and `ends` keys.
-    private func programContradictions() -> [Contradiction] {
+    private func programContradictions() -> [ValidationIssue] {
         var found = duplicateEntryErrors("programs", programs.map(\.name))
-        func add(_ key: String, _ what: String, _ fix: String) {
-            found.append(Contradiction(key: key, index: 0, error: ConfigurationError(what, fix: fix)))
+        func addError(_ key: String, _ what: String, _ fix: String) {
+            found.append(ValidationIssue(key: key, index: 0, error: ConfigurationError(what, fix: fix)))
         }
         if programs.count > Limits.workloadProgramsMaximum {
-            add(
+            addError(
                 "programs", "too many programs: \(programs.count)",
                 "use at most \(Limits.workloadProgramsMaximum)")
         }
         let names = Set(programs.map(\.name))
         for program in programs {
             if program.command.isEmpty, !program.hasImage {
-                add(
+                addError(
                     "programs", "the program \(program.name) has no command",
                     "add command: [PROGRAM, ARGUMENT]")
             }
             if let need = program.needs.first(where: { !names.contains($0.name) || $0.name == program.name })
             {
-                add(
+                addError(
                     "programs",
                     "\(program.name) needs \(need.name), which is not another program of this workload",
                     "correct its name")
@@ -140,21 +140,21 @@ extension WorkloadConfiguration {
         if image.name.isEmpty, let program = programs.first(where: { !$0.hasImage }),
             let other = programs.first(where: \.hasImage)
         {
-            add(
+            addError(
                 "programs", "\(program.name) runs on the host, but \(other.name) runs in an image",
                 "give \(program.name) an image too, or set image for the whole workload")
         }
-        if StartDependency.dependencyCycle(among: programDependencies) != nil {
-            add(
+        if StartDependency.findDependencyCycle(in: programDependencies) != nil {
+            addError(
                 "programs", "the programs have a dependency cycle",
                 "remove one of the needs")
         }
         if !programs.isEmpty, !command.isEmpty {
-            add("programs", "command and programs are both set", "move the command into programs")
+            addError("programs", "command and programs are both set", "move the command into programs")
         }
         if !["all", "any"].contains(ends), !programs.contains(where: { $0.name == ends }) {
             let names = programs.map(\.name).joined(separator: ", ")
-            add(
+            addError(
                 "ends", "ends refers to an unknown program \(ends)",
                 names.isEmpty ? "remove ends" : "write all, any or one of: \(names)")
         }
@@ -163,42 +163,44 @@ extension WorkloadConfiguration {
 
     private var programDependencies: [WorkloadName: [StartDependency]] {
         var needs: [WorkloadName: [StartDependency]] = [:]
-        func name(_ text: String) -> WorkloadName? { try? WorkloadName(namespace: "default", name: text) }
+        func parseProgramName(_ text: String) -> WorkloadName? {
+            try? WorkloadName(namespace: "default", name: text)
+        }
         for program in programs {
-            guard let own = name(program.name) else { continue }
+            guard let own = parseProgramName(program.name) else { continue }
             needs[own] = program.needs.compactMap { need in
-                name(need.name).map { StartDependency(workload: $0, condition: .started) }
+                parseProgramName(need.name).map { StartDependency(workload: $0, condition: .started) }
             }
         }
         return needs
     }
 
-    private func missingTimeErrors() -> [Contradiction] {
+    private func missingScheduleTimeErrors() -> [ValidationIssue] {
         [("schedule", schedule), ("update", placement.update)].filter { !$1.isSet && $1 != Schedule() }.map {
             key, _ in
             let error = ConfigurationError("\(key) has no time", fix: "add at: \"0 3 * * *\"")
-            return Contradiction(key: key, index: 0, error: error)
+            return ValidationIssue(key: key, index: 0, error: error)
         }
     }
 
-    private func missingImageTagErrors() -> [Contradiction] {
+    private func missingImageTagErrors() -> [ValidationIssue] {
         guard placement.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
         let error = ConfigurationError(
             "update requires an image that is referenced by tag",
             fix: "use a tag without a digest, such as nginx:1.27, or remove update")
-        return [Contradiction(key: "update", index: 0, error: error)]
+        return [ValidationIssue(key: "update", index: 0, error: error)]
     }
 
     /// Returns an error for each setting that requires an image, if the configuration has none.
-    private func missingImageErrors() -> [Contradiction] {
+    private func missingImageErrors() -> [ValidationIssue] {
         guard image.name.isEmpty else { return [] }
-        var found: [Contradiction] = []
-        func add(_ key: String, _ error: ConfigurationError) {
-            found.append(Contradiction(key: key, index: 0, error: error))
+        var found: [ValidationIssue] = []
+        func addError(_ key: String, _ error: ConfigurationError) {
+            found.append(ValidationIssue(key: key, index: 0, error: error))
         }
-        if let refusal = user.errorForHostProgram { add("user", refusal) }
+        if let refusal = user.errorForHostProgram { addError("user", refusal) }
         for case .path(let path, let target, _) in image.devices where target != path {
-            add(
+            addError(
                 "devices",
                 ConfigurationError(
                     "cannot map \(path) to \(target) for a program without an image",
@@ -210,7 +212,7 @@ extension WorkloadConfiguration {
             ("capabilities", !image.capabilities.isEmpty),
             ("read-only", image.isReadOnly),
         ] where isThere {
-            add(
+            addError(
                 key,
                 ConfigurationError(
                     "\(key) requires an image",
@@ -220,7 +222,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    private func duplicatePublishErrors() -> [Contradiction] {
+    private func duplicatePublishErrors() -> [ValidationIssue] {
         var found =
             publish.count > Limits.configurationListMaximum
             ? duplicateEntryErrors("publish", publish.map(\.spelling)) : []
@@ -229,7 +231,7 @@ extension WorkloadConfiguration {
                 continue
             }
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: "publish", index: index,
                     error: ConfigurationError(
                         "publish uses host port \(publication.port) twice: \(first.spelling) and "
@@ -239,17 +241,17 @@ extension WorkloadConfiguration {
         return found
     }
 
-    private func unservedPortErrors() -> [Contradiction] {
+    private func unservedPortErrors() -> [ValidationIssue] {
         // Skip the check without an explicit list in `serves`, because the program's listening sockets then decide which ports
         // are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
         let served = servedPortNumbers
-        var found: [Contradiction] = []
+        var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() {
             for port in accept.ports where !served.contains(port) {
                 let known = Set(serves.map(\.port)).sorted().map(String.init).joined(separator: ", ")
                 found.append(
-                    Contradiction(
+                    ValidationIssue(
                         key: "accepts", index: index,
                         error: ConfigurationError(
                             "accepts uses port \(port), which serves doesn't list",
@@ -262,8 +264,8 @@ extension WorkloadConfiguration {
 
 extension WorkloadConfiguration {
     /// Returns the keys whose values differ in `other`, and whose changes are handled as `change`.
-    package func keysChanged(
-        _ change: ConfigurationKey.ChangeHandling, in other: WorkloadConfiguration
+    package func changedKeys(
+        handledAs change: ConfigurationKey.ChangeHandling, in other: WorkloadConfiguration
     ) -> [String] {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
@@ -272,12 +274,13 @@ extension WorkloadConfiguration {
     /// that describe part of a key.
     ///
     /// - Parameter keepsState: whether the running workload already has a state store, regardless of its configuration.
-    package func fixedKeysChanged(
-        in other: WorkloadConfiguration, keepsState: Bool = false
+    package func changedKeysNeedingRestart(
+        in other: WorkloadConfiguration, hasStateStore keepsState: Bool = false
     ) -> [String] {
         // Adding the first channels needs a restart, because a workload without state has no `state.mesh` to serve them.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
-        return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
+        return changedKeys(handledAs: .fixed, in: other)
+            + (begins ? ["the first of publishes and subscribes"] : [])
             + (addressAliases == other.addressAliases ? [] : ["names"])
             + (httpProgramPorts == other.httpProgramPorts ? [] : ["the http ports of serves"])
     }
@@ -288,7 +291,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the keys whose values differ in `other`, and that a reload can apply.
-    package func liveKeysChanged(in other: WorkloadConfiguration) -> [String] {
-        keysChanged(.live, in: other)
+    package func changedReloadableKeys(in other: WorkloadConfiguration) -> [String] {
+        changedKeys(handledAs: .live, in: other)
     }
 }

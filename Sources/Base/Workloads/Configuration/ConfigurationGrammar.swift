@@ -23,11 +23,12 @@ extension ServicePort {
     /// Parses `8080` or `8080/udp`, as written on the command line.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-        let port = try ConfigurationGrammar.port(String(parts[0]))
+        let port = try ConfigurationGrammar.parsePort(String(parts[0]))
         guard parts.count <= 2 else {
             throw ConfigurationError("\"\(text)\" is not a port", fix: "write 8080 or 8080/udp")
         }
-        let flowProtocol = try ConfigurationGrammar.flowProtocol(parts.count == 2 ? String(parts[1]) : "tcp")
+        let flowProtocol = try ConfigurationGrammar.parseFlowProtocol(
+            parts.count == 2 ? String(parts[1]) : "tcp")
         self.init(port, flowProtocol)
     }
 }
@@ -45,7 +46,9 @@ extension WorkloadConfiguration.User {
             parts.count <= 2
             && parts.allSatisfy { part in
                 (1...32).contains(part.utf8.count) && part.utf8.first != UInt8(ascii: "-")
-                    && part.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "_-.".utf8.contains($0) }
+                    && part.utf8.allSatisfy {
+                        NetworkAddressSyntax.isAlphanumeric($0) || "_-.".utf8.contains($0)
+                    }
             }
         guard isName else { throw WorkloadConfiguration.User.invalidUserError(text) }
         self.init(spelling: text)
@@ -67,7 +70,7 @@ extension WorkloadConfiguration.User {
 
 package enum ConfigurationGrammar {
     /// Parses a decimal port number from 1 to 65,535.
-    package static func port(_ text: String) throws(ConfigurationError) -> UInt16 {
+    package static func parsePort(_ text: String) throws(ConfigurationError) -> UInt16 {
         guard let port = decimalPort(text) else {
             throw ConfigurationError("\"\(text)\" is not a port", fix: portAdvice(text))
         }
@@ -83,12 +86,12 @@ package enum ConfigurationGrammar {
 
     /// Returns advice for an invalid port, with specific hints for other tools' syntax: `8080/tcp`, `8000-8010`, `8080:80`.
     private static func portAdvice(_ text: String) -> String {
-        func ports(_ separator: Character) -> [UInt16]? {
+        func splitPorts(_ separator: Character) -> [UInt16]? {
             let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(decimalPort)
             return parts.count > 1 && !parts.contains(nil) ? parts.compactMap { $0 } : nil
         }
-        if ports("-") != nil { return "list each port, because ranges aren't supported here" }
-        if let port = ports(":")?.last {
+        if splitPorts("-") != nil { return "list each port, because ranges aren't supported here" }
+        if let port = splitPorts(":")?.last {
             return "write \(port) if the program listens on that port, because ports can't be mapped here"
         }
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
@@ -100,7 +103,7 @@ package enum ConfigurationGrammar {
         return "use a number from 1 to 65535"
     }
 
-    package static func flowProtocol(_ text: String) throws(ConfigurationError) -> FlowProtocol {
+    package static func parseFlowProtocol(_ text: String) throws(ConfigurationError) -> FlowProtocol {
         guard let flowProtocol = FlowProtocol(named: text.lowercased()) else {
             let isWeb: Bool = ["http", "https", "http2", "h2", "h2c", "grpc"].contains(text.lowercased())
             throw ConfigurationError(
@@ -124,18 +127,19 @@ package enum ConfigurationGrammar {
         return word
     }
 
-    package static func datapath(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.Datapath
+    package static func parseDatapath(_ text: String) throws(ConfigurationError)
+        -> WorkloadConfiguration.Datapath
     {
         try parseKeyword(text, of: "datapath", fix: "use auto, veth or slirp")
     }
 
-    package static func consistency(
+    package static func parseConsistency(
         _ text: String
     ) throws(ConfigurationError) -> WorkloadConfiguration.Consistency {
         try parseKeyword(text, of: "consistency", fix: "use strong, eventual, witness or none")
     }
 
-    package static func replicas(_ text: String) throws(ConfigurationError) -> UInt64 {
+    package static func parseReplicaCount(_ text: String) throws(ConfigurationError) -> UInt64 {
         guard let count = UInt64(text), 1...Limits.stateReplicasMaximum ~= count else {
             throw ConfigurationError(
                 "replicas \"\(text)\" isn't a number from 1 to \(Limits.stateReplicasMaximum)",
@@ -144,19 +148,20 @@ package enum ConfigurationGrammar {
         return count
     }
 
-    package static func fsync(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.State.Fsync
+    package static func parseFsyncPolicy(_ text: String) throws(ConfigurationError)
+        -> WorkloadConfiguration.StateStoreSettings.DiskFlushPolicy
     {
         try parseKeyword(text, of: "fsync", fix: "use always, interval or none")
     }
 
-    package static func conditional(
+    package static func parseConditionalPolicy(
         _ text: String
-    ) throws(ConfigurationError) -> WorkloadConfiguration.State.ConditionalCommandPolicy {
+    ) throws(ConfigurationError) -> WorkloadConfiguration.StateStoreSettings.ConditionalCommandPolicy {
         try parseKeyword(text, of: "conditional", fix: "use allow, warn or deny")
     }
 
     /// Validates a workload version: 1 to `Limits.versionBytesMaximum` bytes, without control characters.
-    package static func version(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseVersion(_ text: String) throws(ConfigurationError) -> String {
         let count = text.utf8.count
         guard (1...Limits.versionBytesMaximum).contains(count) else {
             throw ConfigurationError(
@@ -170,9 +175,9 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// Parses a namespace, after normalizing it with `MeshNames.replacingUnderscores`.
-    package static func namespace(_ text: String) throws(ConfigurationError) -> String {
-        let name = MeshNames.replacingUnderscores(text)
+    /// Parses a namespace, after normalizing it with `MeshDNSNames.replacingUnderscores`.
+    package static func parseNamespace(_ text: String) throws(ConfigurationError) -> String {
+        let name = MeshDNSNames.replacingUnderscores(text)
         guard WorkloadName.isDNSLabel(name) else { throw invalidLabelError(text, "namespace") }
         guard !name.hasPrefix("v--") else {
             throw ConfigurationError(
@@ -182,15 +187,16 @@ package enum ConfigurationGrammar {
         return name
     }
 
-    package static func workload(
+    package static func parseWorkloadName(
         namespace: String, name: String
     ) throws(ConfigurationError) -> WorkloadName {
-        let namespace = try self.namespace(namespace)
-        guard WorkloadName.isDNSLabel(MeshNames.replacingUnderscores(name)) else {
+        let namespace = try self.parseNamespace(namespace)
+        guard WorkloadName.isDNSLabel(MeshDNSNames.replacingUnderscores(name)) else {
             throw invalidLabelError(name, "workload")
         }
         guard
-            let workload = try? WorkloadName(namespace: namespace, name: MeshNames.replacingUnderscores(name))
+            let workload = try? WorkloadName(
+                namespace: namespace, name: MeshDNSNames.replacingUnderscores(name))
         else {
             throw ConfigurationError(
                 "the workload name \"\(name)\" is reserved", fix: "choose another name")
@@ -199,7 +205,7 @@ package enum ConfigurationGrammar {
     }
 
     /// Validates a literal address and port for `listen` or `advertise`, and returns it unchanged.
-    package static func endpoint(
+    package static func validateEndpoint(
         _ text: String, allowsAnyAddress: Bool
     ) throws(ConfigurationError) -> String {
         var fix = "write address:port, such as 192.0.2.7:7400 or [2001:db8::7]:7400"
@@ -209,11 +215,11 @@ package enum ConfigurationGrammar {
         } else if let port, text == "localhost:\(port)" {
             fix = "write 127.0.0.1:\(port)"
         }
-        let (host, _) = try hostAndPort(text, fix: fix)
-        guard NetworkLiteral.isAddress(host) else {
+        let (host, _) = try parseHostAndPort(text, fix: fix)
+        guard NetworkAddressSyntax.isAddress(host) else {
             throw ConfigurationError("\"\(host)\" is not an address", fix: fix)
         }
-        guard allowsAnyAddress || !NetworkLiteral.isUnspecified(host) else {
+        guard allowsAnyAddress || !NetworkAddressSyntax.isUnspecified(host) else {
             throw ConfigurationError(
                 "\"\(text)\" is not a connectable address", fix: "advertise the host's own address")
         }
@@ -221,7 +227,7 @@ package enum ConfigurationGrammar {
     }
 
     /// Parses the name of a directory directly in /run, which may also be given as its full path.
-    package static func runDirectory(_ written: String) throws(ConfigurationError) -> String {
+    package static func parseRunDirectory(_ written: String) throws(ConfigurationError) -> String {
         let prefix: String = ["/run/", "/var/run/"].first(where: written.hasPrefix) ?? ""
         let name: Substring = written.dropFirst(prefix.count).dropLast(written.hasSuffix("/") ? 1 : 0)
         guard (1...255).contains(name.utf8.count), name != ".", name != "..",
@@ -235,7 +241,7 @@ package enum ConfigurationGrammar {
 
     /// Parses the absolute path of a Unix socket, which must not contain `.` or `..`. Also accepts `unix:///run/x.sock`, and a
     /// directory's trailing slash.
-    package static func socketPath(_ written: String) throws(ConfigurationError) -> String {
+    package static func parseSocketPath(_ written: String) throws(ConfigurationError) -> String {
         var text = written.hasPrefix("unix:///") ? String(written.dropFirst("unix://".count)) : written
         if text.hasSuffix("/") { text.removeLast() }
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
@@ -250,17 +256,17 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    package static func hostAndPort(_ text: String, fix: String) throws(ConfigurationError) -> (
+    package static func parseHostAndPort(_ text: String, fix: String) throws(ConfigurationError) -> (
         String, UInt16
     ) {
         guard let colon = text.lastIndex(of: ":") else {
             throw ConfigurationError("\"\(text)\" has no port", fix: fix)
         }
         var host = String(text[..<colon])
-        let port = try port(String(text[text.index(after: colon)...]))
+        let port = try parsePort(String(text[text.index(after: colon)...]))
         if host.hasPrefix("["), host.hasSuffix("]"), host.utf8.count > 2 {
             host = String(host.dropFirst().dropLast())
-            guard NetworkLiteral.isIPv6(host) else {
+            guard NetworkAddressSyntax.isIPv6(host) else {
                 throw ConfigurationError("\"\(host)\" is not an IPv6 address", fix: fix)
             }
         } else if host.utf8.contains(UInt8(ascii: ":")) {
@@ -270,7 +276,7 @@ package enum ConfigurationGrammar {
     }
 
     /// Returns advice that suggests a valid name, such as `my-web` for `My_Web`, or nil if none can be derived from the text.
-    static func labelAdvice(_ text: String) -> String? {
+    static func dnsLabelSuggestion(_ text: String) -> String? {
         let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
         return WorkloadName.isDNSLabel(label)
             ? "write \(label), because a name may contain only a-z, 0-9 and -" : nil
@@ -279,13 +285,13 @@ package enum ConfigurationGrammar {
     private static func invalidLabelError(_ text: String, _ what: String) -> ConfigurationError {
         ConfigurationError(
             "\(what) \"\(text)\" is not a DNS label",
-            fix: labelAdvice(text)
+            fix: dnsLabelSuggestion(text)
                 ?? "use 1 to \(Limits.nameBytesMaximum) characters (a-z, 0-9, -), with no - at either end"
         )
     }
 }
 
-extension WorkloadConfiguration.Call {
+extension WorkloadConfiguration.CallRule {
     /// The call as written in a config: `default/web` or `default/web:8080`.
     package var spelling: String { port.map { "\(target):\($0)" } ?? target.description }
 }

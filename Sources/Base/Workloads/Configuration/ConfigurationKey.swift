@@ -140,23 +140,23 @@ extension ConfigurationKey {
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
     /// Creates a key whose value is `true`, `false` or `auto`. `auto` is stored as nil, and leaves the decision to `mesh apply`.
-    static func optionalBoolean(
+    static func optionalBooleanKey(
         _ name: String, _ field: Field<Bool?>, _ change: ChangeHandling, _ explanation: String
     )
         -> ConfigurationKey
     {
-        var key: ConfigurationKey = single(
+        var key: ConfigurationKey = singleValueKey(
             name, field, change, example: "true", explanation,
             value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.boolean(text, of: name)
+                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.parseBooleanValue(text, of: name)
             })
         key.isWrittenOnlyIfSet = true
         return key
     }
 
     /// Creates a key with a single value. If the key is given twice, the later value wins.
-    static func single<Value: Equatable & Sendable>(
+    static func singleValueKey<Value: Equatable & Sendable>(
         _ name: String, _ field: Field<Value>, form: ValueSyntax = .text, _ change: ChangeHandling,
         _ flag: Flag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
@@ -178,7 +178,7 @@ extension ConfigurationKey {
     /// - Parameters:
     ///   - none: a keyword that means an empty list.
     ///   - replaces: returns whether an entry from a flag replaces an entry from the file.
-    static func list<Entry: Equatable & Sendable>(
+    static func listKey<Entry: Equatable & Sendable>(
         _ name: String, _ field: Field<[Entry]>, form: ValueSyntax = .texts, _ change: ChangeHandling,
         _ flag: Flag? = nil,
         example: String, _ explanation: String, none: String? = nil,

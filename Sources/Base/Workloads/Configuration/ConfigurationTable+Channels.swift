@@ -5,7 +5,7 @@ import Primitives
 
 extension ConfigurationKey {
     static let channels: [ConfigurationKey] = [
-        .list(
+        .listKey(
             "publishes", \.publishes, form: .channels, .live,
             Flag("--publish-channel", "CHANNELS[@WHO]", "state.mesh channels that others may subscribe to"),
             example: "orders.*",
@@ -27,7 +27,7 @@ extension ConfigurationKey {
                 }
                 return rule
             }),
-        .list(
+        .listKey(
             "subscribes", \.subscribes, form: .channels, .live,
             Flag("--subscribe-channel", "CHANNELS[@WHO]", "channels of other workloads to subscribe to"),
             example: "orders.*",
@@ -45,7 +45,9 @@ extension ConfigurationKey {
 }
 
 extension WorkloadConfiguration {
-    func channels(_ fields: CBORFields, _ key: UInt64, _ name: String) throws(CBORError) -> [ChannelRule] {
+    func decodeChannelRules(_ fields: CBORFields, _ key: UInt64, _ name: String) throws(CBORError)
+        -> [ChannelRule]
+    {
         guard fields.has(key) else { return [] }
         return try fields.texts(key, name) { text in
             let rule = try ChannelRule(parsing: text, namespace: workload.namespace, trustDomain: nil)
@@ -54,12 +56,12 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the contradictions in the `publishes` and `subscribes` keys.
-    func channelContradictions() -> [Contradiction] {
+    func channelContradictions() -> [ValidationIssue] {
         var found = duplicateEntryErrors("publishes", publishes.map(\.spelling))
         found += duplicateEntryErrors("subscribes", subscribes.map(\.spelling))
         if hasChannels, consistency == .witness {
             found.append(
-                Contradiction(
+                ValidationIssue(
                     key: publishes.isEmpty ? "subscribes" : "publishes", index: 0,
                     error: ConfigurationError(
                         "a witness has no state.mesh, and so no channels",
@@ -70,10 +72,10 @@ extension WorkloadConfiguration {
 
     /// Returns warnings for `publishes` entries that look like ports, such as `publishes: [8080]`, whose author probably meant
     /// `publish`.
-    func portAsChannelWarnings() -> [Contradiction] {
+    func portAsChannelWarnings() -> [ValidationIssue] {
         publishes.enumerated().compactMap { index, rule in
-            guard rule.peers == nil, (try? Publication(parsing: rule.channels)) != nil else { return nil }
-            return Contradiction(
+            guard rule.peers == nil, (try? PortPublication(parsing: rule.channels)) != nil else { return nil }
+            return ValidationIssue(
                 key: "publishes", index: index,
                 error: ConfigurationError(
                     "publishes treats \(rule.channels) as a channel, not as a host port",

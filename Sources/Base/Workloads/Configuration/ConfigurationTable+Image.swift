@@ -4,7 +4,7 @@ import Primitives
 
 extension ConfigurationKey {
     static let image: [ConfigurationKey] = [
-        .single(
+        .singleValueKey(
             "image", \.image.name, .fixed,
             Flag("--image", "IMAGE", "the image to run, such as nginx:1.27"),
             example: "nginx:1.27",
@@ -16,14 +16,14 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ImageName(parsing: text).shortName
             }),
-        .list(
+        .listKey(
             "entrypoint", \.image.entrypoint, form: .command, .atNextStart, example: "[/entrypoint.sh]",
             """
             Overrides the image's entrypoint, which receives `command` as its arguments. `[""]` runs \
             `command` directly.
             """,
             value: { .text($0) }, read: { text, _ in text }),
-        .list(
+        .listKey(
             "environment", \.image.environment, form: .pairs, .atNextStart,
             Flag("--env", "NAME=VALUE", "set an environment variable"), example: "TZ=UTC",
             """
@@ -32,15 +32,16 @@ extension ConfigurationKey {
             """,
             value: { .text($0) },
             replaces: { $0.prefix { $0 != "=" } == $1.prefix { $0 != "=" } },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.environmentVariable(text)
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseEnvironmentVariable(text)
             }),
-        .single(
+        .singleValueKey(
             "folder", \.image.directory, .atNextStart,
             Flag("--workdir", "DIR", "the program's working directory"), example: "/srv",
             "The program's working directory. Defaults to the launcher's, or the image's.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in text.lowercased() == "none" ? "" : text }),
-        .list(
+        .listKey(
             "volumes", \.image.volumes, .fixed,
             Flag("--volume", "SOURCE:DIR", "a volume to mount in its image, such as data:/var/lib/data"),
             example: "data:/var/lib/data",
@@ -55,8 +56,8 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.volume(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseVolume(text) }),
+        .listKey(
             "devices", \.image.devices, .fixed,
             Flag(
                 "--device", "DEVICE", "a host device to add, such as /dev/dri or nvidia.com/gpu=all"),
@@ -67,37 +68,37 @@ extension ConfigurationKey {
             host that has them.
             """,
             value: { .text($0.spelling) },
-            read: { (text, _) throws(ConfigurationError) in try Device(parsing: text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try HostDevice(parsing: text) }),
+        .singleValueKey(
             "hostname", \.image.hostName, .fixed, example: "web-1",
             "The container's hostname. Defaults to the workload's name (`web`, `web-2`, …).",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "none" ? "" : try ConfigurationGrammar.hostName(text)
+                text.lowercased() == "none" ? "" : try ConfigurationGrammar.parseHostName(text)
             }),
-        .list(
+        .listKey(
             "capabilities", \.image.capabilities, .fixed, example: "NET_ADMIN",
             """
             Capabilities to add to Docker's default set (`NET_ADMIN`), or to drop (`-CHOWN`, `-ALL`). They \
             apply only within the workload's own namespaces.
             """,
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.capability(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseCapability(text) }),
+        .singleValueKey(
             "read-only", \.image.isReadOnly, .fixed, example: "true",
             "Whether the image's files are read-only, apart from volumes.",
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.boolean(text, of: "read-only")
+                try ConfigurationGrammar.parseBooleanValue(text, of: "read-only")
             }),
-        .single(
+        .singleValueKey(
             "stop-signal", \.image.stopSignal, .atNextStart, example: "SIGQUIT",
             "The signal that stops the program. Defaults to the image's stop signal, or SIGTERM.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "none" ? "" : try ConfigurationGrammar.stopSignal(text)
+                text.lowercased() == "none" ? "" : try ConfigurationGrammar.parseStopSignal(text)
             }),
-        .optionalBoolean(
+        .optionalBooleanKey(
             "init", \.hasInit, .atNextStart,
             "Whether an image's program runs under an init that reaps orphans, instead of as [process "
                 + "1](../guides/images.md#process-1)."
@@ -105,7 +106,7 @@ extension ConfigurationKey {
     ]
 
     static let knownNames: [ConfigurationKey] = [
-        .list(
+        .listKey(
             "names", \.names, form: .pairs, .live, example: "database=db",
             """
             DNS aliases for workloads, addresses or external hosts: `{database: db, printer: 192.0.2.7}`. A \
@@ -117,9 +118,9 @@ extension ConfigurationKey {
             value: { .text($0.spelling) },
             replaces: { $0.name == $1.name },
             read: { (text, names) throws(ConfigurationError) in
-                try ConfigurationGrammar.nameAlias(text, namespace: names.namespace)
+                try ConfigurationGrammar.parseNameAlias(text, namespace: names.namespace)
             }),
-        .optionalBoolean(
+        .optionalBooleanKey(
             "instance-addresses", \.hasInstanceAddresses, .ofKeeping,
             """
             Whether each of several instances has [an address and a name of its own](../guides/networking.md#instances). Services of \
@@ -138,7 +139,7 @@ extension ConfigurationKey {
                 last before scaling down or up.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try configuration.placement.readInstances(text)
+                try configuration.placement.parseInstancesSetting(text)
             },
             value: { configuration in
                 if let range = configuration.placement.range { return range.value }
@@ -156,7 +157,7 @@ extension ConfigurationKey {
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try AvailabilityBudget.read(text, into: &configuration.placement.budget)
+                try AvailabilityBudget.parseSetting(text, into: &configuration.placement.budget)
             },
             value: { $0.placement.budget?.value ?? .text("none") },
             differs: { $0.placement.budget != $1.placement.budget },
@@ -180,13 +181,14 @@ extension ConfigurationKey {
             differs: { $0.placement.reserve != $1.placement.reserve },
             copy: { $1.placement.reserve = $0.placement.reserve },
             extend: { $1.placement.reserve = $0.placement.reserve }),
-        .list(
+        .listKey(
             "hosts", \.placement.conditions, .ofKeeping, example: "disk=ssd",
             "The hosts on which the workload may run: host names, of which any may match; `!b` for every "
                 + "host but b; or host labels (`disk=ssd`, `disk!=ssd`), of which all must match.",
             value: { .text($0.spelling) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.hostConstraint(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseHostConstraint(text)
+            }),
+        .singleValueKey(
             "exclusive", \.placement.isExclusive, .ofKeeping, example: "true",
             """
             Whether the workload must never run twice, even briefly. It then stays on one host until \
@@ -194,9 +196,9 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.boolean(text, of: "exclusive")
+                try ConfigurationGrammar.parseBooleanValue(text, of: "exclusive")
             }),
-        .single(
+        .singleValueKey(
             "copies", \.placement.data.copies, .ofKeeping, example: "2",
             """
             The number of hosts that store the workload's data, including its own host. Copies are updated \
@@ -204,16 +206,16 @@ extension ConfigurationKey {
             time.
             """,
             value: { .text("\($0)") },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try VolumeDataSettings.parseCopyCount(text) }),
+        .singleValueKey(
             "pause", \.placement.data.pauseSeconds, .ofKeeping, example: "30s",
             """
             How long the program may be paused for a snapshot of its data, from 1s to 10m. Large files that keep changing need \
             more than a second. Health checks are suspended meanwhile.
             """,
             value: { .text("\($0)s") },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.pauseSeconds(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try VolumeDataSettings.parsePauseSeconds(text) }),
+        .singleValueKey(
             "independent", \.placement.data.isIndependent, .ofKeeping, example: "true",
             """
             Whether the workload's data has its own home host and snapshots. By default, the services of a \
@@ -222,9 +224,9 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.boolean(text, of: "independent")
+                try ConfigurationGrammar.parseBooleanValue(text, of: "independent")
             }),
-        .single(
+        .singleValueKey(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """
             Whether another host automatically starts the workload from the newest copy when its home host \
@@ -233,7 +235,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.boolean(text, of: "takeover")
+                try ConfigurationGrammar.parseBooleanValue(text, of: "takeover")
             }),
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
@@ -247,29 +249,35 @@ extension ConfigurationKey {
                 `AWS_` or `B2_` are passed to restic as environment variables.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try BackupSettings.read(text, into: &configuration.placement.data.backup)
+                try BackupSettings.parseSetting(text, into: &configuration.placement.data.backup)
             },
             value: { $0.placement.data.backup?.value ?? .text("none") },
             differs: { $0.placement.data.backup != $1.placement.data.backup },
             copy: { $1.placement.data.backup = $0.placement.data.backup },
             extend: { $1.placement.data.backup = $0.placement.data.backup }),
-        .list(
+        .listKey(
             "scratch", \.placement.data.exceptions.scratch, .ofKeeping, example: "[/cache]",
             "Mounts that may start empty on any host, listed by target path. They are neither copied "
                 + "nor backed up.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in
+                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+            }),
+        .listKey(
             "shared", \.placement.data.exceptions.shared, .ofKeeping, example: "[/media]",
             "Mounts that show the same files on every host that has them, such as a network share. They "
                 + "aren't copied.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in
+                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+            }),
+        .listKey(
             "local", \.placement.data.exceptions.local, .ofKeeping, example: "[/library]",
             "Mounts that never leave their host, such as a library that is too large to copy. The workload "
                 + "stays on that host.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
+            read: { (text, _) throws(ConfigurationError) in
+                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+            }),
     ]
 }

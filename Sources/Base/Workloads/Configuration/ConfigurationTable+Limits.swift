@@ -15,7 +15,7 @@ extension ConfigurationKey {
                 shows whether a host can enforce limits; if not, the program runs without them.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try ConfigurationGrammar.limit(text, into: &configuration.limits)
+                try ConfigurationGrammar.parseResourceLimit(text, into: &configuration.limits)
             },
             value: \.limits.value,
             differs: { $0.limits != $1.limits }, copy: { $1.limits = $0.limits },

@@ -17,7 +17,7 @@ extension ConfigurationKey {
                 succeeds.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try configuration.schedule.read(text)
+                try configuration.schedule.parseSetting(text)
             },
             value: \.schedule.value, differs: { $0.schedule != $1.schedule },
             copy: { $1.schedule = $0.schedule }, extend: { $1.schedule = $0.schedule }),
@@ -29,12 +29,12 @@ extension ConfigurationKey {
                 `schedule`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try configuration.placement.update.read(text, of: "update")
+                try configuration.placement.update.parseSetting(text, forKey: "update")
             },
             value: \.placement.update.value, differs: { $0.placement.update != $1.placement.update },
             copy: { $1.placement.update = $0.placement.update },
             extend: { $1.placement.update = $0.placement.update }),
-        .single(
+        .singleValueKey(
             "ready", \.readiness, form: .health, .ofKeeping, example: "http://localhost:8080/ready",
             """
             A readiness check for `mesh apply`. Only ready instances receive new \
@@ -42,6 +42,6 @@ extension ConfigurationKey {
             other value is a check of the same form. Without this key callers reach the program as soon as it listens.
             """,
             value: { $0?.value ?? .text("none") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.readiness(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseReadiness(text) }),
     ]
 }

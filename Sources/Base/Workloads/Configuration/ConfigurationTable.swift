@@ -22,7 +22,7 @@ extension ConfigurationKey {
                 "The workload's name: 1 to 63 characters from a-z, 0-9 and -. Others reach it as `web` "
                 + "or `web.mesh`.",
             read: { (text, names, configuration) throws(ConfigurationError) in
-                configuration.workload = try ConfigurationGrammar.workload(
+                configuration.workload = try ConfigurationGrammar.parseWorkloadName(
                     namespace: names.namespace, name: text)
             },
             value: { .text($0.workload.name) },
@@ -34,28 +34,28 @@ extension ConfigurationKey {
             flag: Flag("--namespace", "NAMESPACE", "default: \"default\""), example: "shop",
             explanation: "The namespace of the workload, and of unqualified names in this file.",
             read: { (text, _, configuration) throws(ConfigurationError) in
-                configuration.workload = try ConfigurationGrammar.workload(
+                configuration.workload = try ConfigurationGrammar.parseWorkloadName(
                     namespace: text, name: configuration.workload.name)
             },
             value: { .text($0.workload.namespace) },
             differs: { $0.workload.namespace != $1.workload.namespace },
             copy: { $1.workload = $0.workload }, extend: { $1.workload = $0.workload }),
-        .single(
+        .singleValueKey(
             "version", \.version, .fixed, Flag("--workload-version", "TEXT", "the workload's version"),
             example: "1.4.2",
             """
             The workload's version, as used by `mesh policy split`, policies, records and metrics. Defaults \
             to the image tag: 1.4 for `web:1.4`.
             """, value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.version(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseVersion(text) }),
+        .listKey(
             "command", \.command, form: .command, .atNextStart, example: "[nginx, -c, /etc/nginx/web.conf]",
             """
             The program and its arguments, as a list. No shell is involved, so `$HOME` and `~` aren't \
             expanded. Arguments after `--` override it.
             """,
             value: { .text($0) }, read: { text, _ in text }),
-        .list(
+        .listKey(
             "programs", \.programs, form: .programs, .atNextStart, example: "worker: python3 worker.py",
             """
             Instead of `command`: several programs behind one sidecar, which reach each other at 127.0.0.1. \
@@ -69,8 +69,8 @@ extension ConfigurationKey {
             while that program is also ready.
             """,
             value: \.value,
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.program(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseProgram(text) }),
+        .singleValueKey(
             "ends", \.ends, .atNextStart, example: "any",
             """
             When the workload exits: `all`, once no program is left to restart; `any`, when the first \
@@ -80,9 +80,10 @@ extension ConfigurationKey {
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
                 let word = text.lowercased()
-                return word == "all" || word == "any" ? word : try ConfigurationGrammar.programName(text)
+                return word == "all" || word == "any"
+                    ? word : try ConfigurationGrammar.validateProgramName(text)
             }),
-        .single(
+        .singleValueKey(
             "user", \.user, .fixed,
             Flag("--user", "USER", "auto, keep, root or (when started by root) a Unix user"),
             example: "www-data",
@@ -97,7 +98,7 @@ extension ConfigurationKey {
     ]
 
     private static let flows: [ConfigurationKey] = [
-        .list(
+        .listKey(
             "serves", \.serves, form: .ports, .live,
             Flag("--serve", "PORT[/udp|/http]", "a port the program listens on; 80:8080 maps 80 to 8080"),
             example: "8080",
@@ -116,7 +117,7 @@ extension ConfigurationKey {
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)
             }
         ).supportingPortMappings(),
-        .list(
+        .listKey(
             "accepts", \.accepts, form: .callers, .live,
             Flag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
             example: "client:8080",
@@ -140,11 +141,11 @@ extension ConfigurationKey {
             // A flag replaces the file's entry for the same caller.
             replaces: { $0.from == $1.from },
             read: { (text, names) throws(ConfigurationError) in
-                try WorkloadConfiguration.Accept(
+                try WorkloadConfiguration.AcceptRule(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
             }
-        ).mergingRequestRules(),
-        .list(
+        ).allowingRepeatedRequestRules(),
+        .listKey(
             "calls", \.calls, .live,
             Flag(
                 "--call", "NAME[:PORT]",
@@ -156,10 +157,10 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
-                try WorkloadConfiguration.Call(
+                try WorkloadConfiguration.CallRule(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
             }),
-        .list(
+        .listKey(
             "egress", \.egress, .live,
             Flag(
                 "--egress", "WHERE[:PORT]",
@@ -175,7 +176,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try WorkloadConfiguration.Egress(parsing: text) }),
-        .list(
+        .listKey(
             "publish", \.publish, form: .publications, .live,
             Flag("--publish", "[PORT:]PORT", "publish a port on this host, such as 80:8080"),
             example: "443:8443",
@@ -191,9 +192,9 @@ extension ConfigurationKey {
             value: { $0.value },
             replaces: { $0.collides(with: $1) },
             read: { (text, names) throws(ConfigurationError) in
-                try Publication(parsing: text, namespace: names.namespace)
+                try PortPublication(parsing: text, namespace: names.namespace)
             }),
-        .single(
+        .singleValueKey(
             "datapath", \.datapath, .fixed,
             Flag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),
             example: "slirp",
@@ -203,11 +204,11 @@ extension ConfigurationKey {
             works. [datapaths.md](datapaths.md) lists the differences.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.datapath(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseDatapath(text) }),
     ]
 
     private static let state: [ConfigurationKey] = [
-        .single(
+        .singleValueKey(
             "consistency", \.consistency, .fixed,
             Flag(
                 "--consistency", "KIND", "state at state.mesh:6379: none, eventual, strong or witness",
@@ -221,32 +222,36 @@ extension ConfigurationKey {
             fail. `none`: no state.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.consistency(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseConsistency(text) }),
+        .singleValueKey(
             "fsync", \.state.fsync, .fixed, example: "always",
             """
             When state changes are flushed to disk: `always`, before the reply; `interval`, 0.1 s later; \
             `none`, when the kernel decides. `consistency: strong` implies `always`.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.fsync(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseFsyncPolicy(text) }),
+        .singleValueKey(
             "conditional", \.state.conditional, .fixed, example: "warn",
             """
             How to treat commands that are atomic on their own replica only (`SET NX`, `WATCH`, scripts): `allow`, \
             `warn` in the sidecar's log, or `deny`.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.conditional(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseConditionalPolicy(text)
+            }),
+        .singleValueKey(
             "memory", \.state.memory, .fixed, example: "1GiB",
             """
             The state's memory limit, including metadata; writes beyond it are refused. `256MiB`, `256MB`, \
             `256Mi` and `256m` are equal, as in Docker: units are powers of 1,024.
             """,
             value: { .text("\($0)") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.memory(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseStateMemoryLimit(text)
+            }),
+        .singleValueKey(
             "replicas", \.state.replicas, .fixed, example: "5",
             """
             With `consistency: strong`, the number of instances that vote on each change (default: 3). Three \
@@ -254,19 +259,20 @@ extension ConfigurationKey {
             don't vote.
             """,
             value: { .text("\($0)") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.replicas(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseReplicaCount(text) }
+        ),
     ]
 
     private static let sidecar: [ConfigurationKey] = [
-        .list(
+        .listKey(
             "sockets", \.sockets, .fixed,
             Flag("--socket", "PATH", "a host unix socket that the program may use"),
             example: "/run/postgresql",
             "The host's unix sockets, or directories of sockets, to expose to the program. They are "
                 + "hidden by default.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.socketPath(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseSocketPath(text) }),
+        .listKey(
             "run-directories", \.runDirectories, .fixed,
             Flag("--run-directory", "NAME", "a directory in /run that it shares with the host"),
             example: "gunicorn",
@@ -276,8 +282,9 @@ extension ConfigurationKey {
             is private.
             """,
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.runDirectory(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseRunDirectory(text) }
+        ),
+        .listKey(
             "listen", \.listen, .fixed,
             Flag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"), example: "0.0.0.0:7500",
             """
@@ -287,18 +294,18 @@ extension ConfigurationKey {
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: true)
+                try ConfigurationGrammar.validateEndpoint(text, allowsAnyAddress: true)
             }),
-        .list(
+        .listKey(
             "advertise", \.advertise, .fixed,
             Flag("--advertise", "ADDRESS:PORT", "the address to advertise to peers"),
             example: "192.0.2.7:7500",
             "The addresses advertised to peers instead of those in `listen`, for example behind NAT.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
+                try ConfigurationGrammar.validateEndpoint(text, allowsAnyAddress: false)
             }),
-        .single(
+        .singleValueKey(
             "records", \.records, .live,
             Flag(
                 "--records", "KIND", "optional, or required: refuse flows that can't be recorded",
@@ -307,8 +314,10 @@ extension ConfigurationKey {
             "How to treat new flows while their records can't be written: `optional` allows them, and "
                 + "`required` refuses them.",
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordKeeping(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseRecordRequirement(text)
+            }),
+        .singleValueKey(
             "records-kept", \.recordBound, .atNextStart,
             Flag("--records-kept", "SIZE", "the space for its connection records, such as 8MiB"),
             example: "1GiB,days=365",
@@ -317,16 +326,20 @@ extension ConfigurationKey {
             Defaults to `128MiB` and 90 days.
             """,
             value: { .text($0.description) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordRetention(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseRecordRetention(text)
+            }),
+        .singleValueKey(
             "otlp", \.telemetry, .live,
             Flag("--otlp", "URL", "trace collector, such as http://127.0.0.1:4318, or none"),
             example: "http://127.0.0.1:4318",
             "The OpenTelemetry collector that receives a span for each flow, using OTLP over HTTP. "
                 + "`none` disables it.",
             value: { .text($0?.description ?? "none") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.telemetry(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseTelemetryEndpoint(text)
+            }),
+        .singleValueKey(
             "log", \.log, .atNextStart,
             Flag(
                 "--log", "SIZE",
@@ -338,12 +351,14 @@ extension ConfigurationKey {
             `max-file`). `file` means `20mb`. Output then goes only to these files.
             """,
             value: { .text($0?.description ?? "none") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.outputRetention(text) }),
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.parseOutputRetention(text)
+            }),
     ]
 
     /// The keys that only `mesh apply` uses.
     private static let keeping: [ConfigurationKey] = [
-        .single(
+        .singleValueKey(
             "health", \.health, form: .health, .ofKeeping, example: "http://localhost:8080/health",
             """
             The program's health check for `mesh apply`: a local URL or port (`tcp://localhost:5432`), or a \
@@ -352,16 +367,17 @@ extension ConfigurationKey {
             Docker's `healthcheck`. With `restart: false`, an unhealthy program keeps running.
             """,
             value: { $0?.value ?? .text("none") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.healthCheck(text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseHealthCheck(text) }),
+        .singleValueKey(
             "restart", \.restart, .ofKeeping, example: "on-failure",
             """
             When `mesh apply` restarts the program: `always`, `on-failure` (not after exit code 0 or a stop \
             signal) or `never`, which Docker calls `no`.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.restartPolicy(text) }),
-        .list(
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseRestartPolicy(text)
+            }),
+        .listKey(
             "needs", \.needs, .ofKeeping, example: "db:healthy",
             """
             The workloads that `mesh apply` waits for before starting this workload: `db` or `db:started` \
@@ -370,7 +386,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
-                try ConfigurationGrammar.startDependency(text, namespace: names.namespace)
+                try ConfigurationGrammar.parseStartDependency(text, namespace: names.namespace)
             }),
     ]
 }

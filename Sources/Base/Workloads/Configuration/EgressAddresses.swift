@@ -38,7 +38,7 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
         guard let number = address.v4.map(IPv4Address.init(number:)), !number.isLinkLocalOrMetadata else {
             return false
         }
-        let reach = AddressReach(number)
+        let reach = EgressAddressClass(number)
         return switch self {
         case .network(let network): network.contains(address) && reach != .never && scope() != .host
         case .lan: reach == .inward && scope() == .link

@@ -9,12 +9,12 @@ extension WorkloadConfiguration.Egress {
     ///
     /// A single host and port that can never match is still accepted, and `reasonNeverMatches` reports it.
     package init(parsing text: String) throws(ConfigurationError) {
-        let url = try WebAddress(parsing: text)?.endpoint
+        let url = try HostPortURL(parsing: text)?.endpoint
         let plain = (url ?? text).lowercased()
-        if let error = WorkloadConfiguration.Egress.unreachableError(toV6: plain, in: text) { throw error }
-        let (name, written) = try WorkloadConfiguration.Egress.split(plain)
+        if let error = WorkloadConfiguration.Egress.unbracketedIPv6Error(for: plain, in: text) { throw error }
+        let (name, written) = try WorkloadConfiguration.Egress.splitHostAndPorts(plain)
         let ports = try written.map { (ports) throws(ConfigurationError) in
-            try ConfigurationGrammar.ports(ports)
+            try ConfigurationGrammar.parsePortRange(ports)
         }
         guard url == nil || ports != nil else {
             throw ConfigurationError("\"\(text)\" has no port", fix: "add a port, as in \(name):443")
@@ -31,11 +31,13 @@ extension WorkloadConfiguration.Egress {
     }
 
     /// Splits the text at the colon before the ports.
-    private static func split(_ text: String) throws(ConfigurationError) -> (String, ports: String?) {
+    private static func splitHostAndPorts(_ text: String) throws(ConfigurationError) -> (
+        String, ports: String?
+    ) {
         if text.hasPrefix("["), let end = text.firstIndex(of: "]") {
             let host = String(text[text.index(after: text.startIndex)..<end])
             let rest = text[text.index(after: end)...]
-            guard NetworkLiteral.isIPv6(host) else {
+            guard NetworkAddressSyntax.isIPv6(host) else {
                 throw ConfigurationError("\"\(host)\" is not an IPv6 address", fix: form)
             }
             guard rest.isEmpty || rest.hasPrefix(":") else {
@@ -65,7 +67,7 @@ extension WorkloadConfiguration.Egress {
         case _ where host.contains("/"): return try parseNetwork(host, in: text)
         default: break
         }
-        guard NetworkLiteral.isAddress(host) || NetworkLiteral.isHostName(host) else {
+        guard NetworkAddressSyntax.isAddress(host) || NetworkAddressSyntax.isHostName(host) else {
             throw ConfigurationError("\"\(host)\" is not a host name or address", fix: form)
         }
         guard host != "mesh", !host.hasSuffix(".mesh") else {
@@ -104,8 +106,9 @@ extension WorkloadConfiguration.Egress {
     }
 
     /// Returns an error if the text is an IPv6 address or network without brackets, which egress can't reach. Otherwise returns nil.
-    private static func unreachableError(toV6 plain: String, in text: String) -> ConfigurationError? {
-        guard let address = plain.split(separator: "/").first, NetworkLiteral.isIPv6(String(address)) else {
+    private static func unbracketedIPv6Error(for plain: String, in text: String) -> ConfigurationError? {
+        guard let address = plain.split(separator: "/").first, NetworkAddressSyntax.isIPv6(String(address))
+        else {
             return nil
         }
         return unreachableError(to: String(address), in: text)
@@ -113,7 +116,7 @@ extension WorkloadConfiguration.Egress {
 
     /// Returns why a host is unreachable regardless of the configuration, or nil if it may be reachable.
     private static func unreachableError(to host: String, in text: String) -> ConfigurationError? {
-        if NetworkLiteral.isLocalhost(host) {
+        if NetworkAddressSyntax.isLocalhost(host) {
             return ConfigurationError(
                 "\"\(text)\" is the workload itself, which can't reach the host's loopback interface",
                 fix: """
@@ -121,9 +124,9 @@ extension WorkloadConfiguration.Egress {
                     bind it to another host address and list that address
                     """)
         }
-        if NetworkLiteral.isIPv6(host) { return ipv6UnsupportedError(text, "an IPv6 address") }
-        guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
-        guard !MeshRange.original.contains(address) else {
+        if NetworkAddressSyntax.isIPv6(host) { return ipv6UnsupportedError(text, "an IPv6 address") }
+        guard let address = IPv4Address(host), EgressAddressClass(address) == .never else { return nil }
+        guard !VirtualAddressRange.original.contains(address) else {
             return ConfigurationError(
                 "\"\(text)\" is an address inside the mesh, but egress is for external hosts",
                 fix: "list the workload in calls")
@@ -135,15 +138,15 @@ extension WorkloadConfiguration.Egress {
 
 extension ConfigurationGrammar {
     /// Parses a port range: `443`, `8000-8100`, or `*` for all ports.
-    static func ports(_ text: String) throws(ConfigurationError) -> ClosedRange<UInt16> {
+    static func parsePortRange(_ text: String) throws(ConfigurationError) -> ClosedRange<UInt16> {
         if text == "*" { return .allPorts }
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
         guard ends.count == 2 else {
-            let port = try port(text)
+            let port = try parsePort(text)
             return port...port
         }
-        let first = try port(ends[0])
-        let last = try port(ends[1])
+        let first = try parsePort(ends[0])
+        let last = try parsePort(ends[1])
         guard first <= last else {
             throw ConfigurationError("the port range \"\(text)\" is reversed", fix: "write \(last)-\(first)")
         }
@@ -152,7 +155,7 @@ extension ConfigurationGrammar {
 }
 
 /// A URL that was given in place of a host and a port, such as one copied from a browser or a program's settings.
-struct WebAddress {
+struct HostPortURL {
     private let scheme: String
     /// The URL's host, with its port if it has one.
     private let authority: String

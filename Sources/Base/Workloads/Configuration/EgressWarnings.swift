@@ -8,24 +8,24 @@ extension WorkloadConfiguration.Egress {
     /// The reason why this entry can never match an address, or nil if it can.
     package var reasonNeverMatches: ConfigurationError? {
         guard let host else { return nil }
-        guard !NetworkLiteral.isLocalhost(host) else {
+        guard !NetworkAddressSyntax.isLocalhost(host) else {
             return ConfigurationError(
                 "egress lists \(spelling), but inside a workload \(host) is the workload itself",
                 fix: "run the server on this host as a workload and list it in calls, or bind it to "
                     + "one of the host's network addresses and list that address")
         }
-        if NetworkLiteral.isIPv6(host) {
+        if NetworkAddressSyntax.isIPv6(host) {
             return ConfigurationError(
                 "egress lists \(spelling), but only IPv4 leaves the mesh",
                 fix: "list the host's name, or its IPv4 address")
         }
         guard let number = IPAddress(parsing: host)?.v4 else { return nil }
         let address = IPv4Address(number: number)
-        if MeshRange.original.contains(address) {
+        if VirtualAddressRange.original.contains(address) {
             return ConfigurationError(
                 "egress lists \(spelling), an address inside the mesh", fix: "list the workload in calls")
         }
-        guard AddressReach(address) == .never else { return nil }
+        guard EgressAddressClass(address) == .never else { return nil }
         return ConfigurationError(
             "egress lists \(spelling), which is not a host address", fix: "list the host's own address")
     }

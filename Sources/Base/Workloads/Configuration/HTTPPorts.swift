@@ -22,7 +22,8 @@ extension WorkloadConfiguration {
     /// program port, so that a second served port can't bypass the request rules.
     package func httpProtocol(of port: ServicePort) -> HTTPProtocol? {
         guard !httpPorts.isEmpty, port.protocol == .tcp else { return nil }
-        return httpPorts[port] ?? httpPort(leadingTo: programPort(of: port).port).flatMap { httpPorts[$0] }
+        return httpPorts[port]
+            ?? httpPort(forProgramPort: programPort(of: port).port).flatMap { httpPorts[$0] }
     }
 
     package func isHTTP(_ port: ServicePort) -> Bool { httpProtocol(of: port) != nil }
@@ -54,7 +55,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the served HTTP port that maps to the program's port `target`, if there is one.
-    package func httpPort(leadingTo target: UInt16) -> ServicePort? {
+    package func httpPort(forProgramPort target: UInt16) -> ServicePort? {
         httpPorts.keys.filter { programPort(of: $0).port == target }.min()
     }
 
@@ -65,7 +66,8 @@ extension WorkloadConfiguration {
 
     /// Returns whether the entry `accept` lets the workload `caller` connect to `port`. An entry with request rules opens only
     /// HTTP ports, because the rules can't be enforced on others.
-    package func admits(_ caller: WorkloadName, to port: ServicePort, by accept: Accept) -> Bool {
+    package func isCallerAllowed(_ caller: WorkloadName, on port: ServicePort, by accept: AcceptRule) -> Bool
+    {
         accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
             && (accept.requests.isEmpty || isHTTP(port))
     }
@@ -74,7 +76,7 @@ extension WorkloadConfiguration {
     package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
         guard IngressRoute(from: caller, to: workload, isMarkedOutside: false).isOutside else {
-            let entries: [Accept] = accepts.filter { admits(caller, to: port, by: $0) }
+            let entries: [AcceptRule] = accepts.filter { isCallerAllowed(caller, on: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
         // For outside clients, use only entries with request rules, because `mesh apply` adds unrestricted entries for the
@@ -86,7 +88,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the `accepts` entries that apply to any served port that maps to the same program port as `port`.
-    private func acceptEntries(covering port: ServicePort) -> [Accept] {
+    private func acceptEntries(covering port: ServicePort) -> [AcceptRule] {
         accepts.filter {
             $0.ports.isEmpty
                 || $0.ports.contains { programPort(of: ServicePort($0, .tcp)) == programPort(of: port) }
@@ -97,12 +99,13 @@ extension WorkloadConfiguration {
 
     /// Returns the HTTP port that a published port or a site leads to. `target` is the program's port, or a served port if the
     /// connection passes through a gateway.
-    private func httpPort(reachedBy target: UInt16) -> ServicePort? {
-        httpPort(leadingTo: target) ?? httpPort(leadingTo: programPort(of: ServicePort(target, .tcp)).port)
+    private func httpPort(forPublishedTarget target: UInt16) -> ServicePort? {
+        httpPort(forProgramPort: target)
+            ?? httpPort(forProgramPort: programPort(of: ServicePort(target, .tcp)).port)
     }
 
-    func httpContradictions() -> [Contradiction] {
-        var found: [Contradiction] = []
+    func httpContradictions() -> [ValidationIssue] {
+        var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
             let plain: UInt16? = accept.ports.first { !isHTTP(ServicePort($0, .tcp)) }
             guard httpPorts.isEmpty || plain != nil else { continue }
@@ -112,28 +115,28 @@ extension WorkloadConfiguration {
                     + (plain == nil ? "no port is" : "port \(port) is not")
                     + " declared as http or grpc",
                 fix: "write serves: [{port: \(port), protocol: http}], or --serve \(port)/http")
-            found.append(Contradiction(key: "accepts", index: index, error: error))
+            found.append(ValidationIssue(key: "accepts", index: index, error: error))
         }
         for (index, line) in publish.enumerated()
-        where line.header != .none && line.callee == nil && httpPort(reachedBy: line.target) != nil {
+        where line.header != .none && line.callee == nil && httpPort(forPublishedTarget: line.target) != nil {
             let error = ConfigurationError(
                 "publish sends the PROXY protocol to port \(line.target), which is declared as http",
                 fix: "remove proxy, or declare the port as tcp")
-            found.append(Contradiction(key: "publish", index: index, error: error))
+            found.append(ValidationIssue(key: "publish", index: index, error: error))
         }
         return found
     }
 
     /// Warns about rules that restrict less than they appear to.
-    package func httpWarnings() -> [Contradiction] {
+    package func httpWarnings() -> [ValidationIssue] {
         guard !httpPorts.isEmpty else { return [] }
-        var found: [Contradiction] = []
+        var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
             guard case .exactly(let namespace) = accept.from.namespace,
                 case .exactly(let name) = accept.from.name,
                 let caller = try? WorkloadName(namespace: namespace, name: name),
                 httpPorts.keys.contains(where: {
-                    admits(caller, to: $0, by: accept) && requestRules(for: caller, at: $0) == nil
+                    isCallerAllowed(caller, on: $0, by: accept) && requestRules(for: caller, at: $0) == nil
                 })
             else { continue }
             let error = ConfigurationError(
@@ -141,15 +144,17 @@ extension WorkloadConfiguration {
                 fix: caller == workload
                     ? "remove them: a workload's own instances may send any request"
                     : "narrow the other entry of accepts that allows this caller any request")
-            found.append(Contradiction(key: "accepts", index: index, error: error))
+            found.append(ValidationIssue(key: "accepts", index: index, error: error))
         }
         let published: [UInt16] = publish.filter { $0.callee == nil && $0.port.protocol == .tcp }.map(
             \.target)
         let sites: [ServicePort] = placement.sites.flatMap { site in
-            httpPorts.keys.filter { site.port == nil || site.port.flatMap(httpPort(reachedBy:)) == $0 }
+            httpPorts.keys.filter {
+                site.port == nil || site.port.flatMap(httpPort(forPublishedTarget:)) == $0
+            }
         }
-        for port in Set(published.compactMap(httpPort(reachedBy:)) + sites).sorted() {
-            let entries: [Accept] = acceptEntries(covering: port)
+        for port in Set(published.compactMap(httpPort(forPublishedTarget:)) + sites).sorted() {
+            let entries: [AcceptRule] = acceptEntries(covering: port)
             guard let index = accepts.firstIndex(where: { !$0.requests.isEmpty && entries.contains($0) }),
                 !entries.contains(where: { $0.from.matches(.outsideClients) })
             else { continue }
@@ -158,7 +163,7 @@ extension WorkloadConfiguration {
                 fix:
                     "add {from: outside/clients, requests: [\"GET /*\"]} to accepts, or outside/clients alone to confirm this"
             )
-            found.append(Contradiction(key: "accepts", index: index, error: error))
+            found.append(ValidationIssue(key: "accepts", index: index, error: error))
         }
         return found
     }
@@ -166,7 +171,7 @@ extension WorkloadConfiguration {
 
 extension ConfigurationKey {
     /// Returns a copy of this key whose flag may be given several times for one calling workload, each time with more request rules.
-    func mergingRequestRules() -> ConfigurationKey {
+    func allowingRepeatedRequestRules() -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: read, value: value, differs: differs, copy: copy,
@@ -195,7 +200,7 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [.bool(true)] : []))
     }
 
-    mutating func addServedPort(row item: CBOR) throws(CBORError) {
+    mutating func decodeAndAddServedPort(_ item: CBOR) throws(CBORError) {
         let row = try CBORFields(array: item, of: "serves")
         let served = try ServicePort(row.integer(0), row.enumCase(1))
         try row.require(served.port > 0 || served.protocol == .tcp)
@@ -208,7 +213,7 @@ extension WorkloadConfiguration {
     }
 }
 
-extension WorkloadConfiguration.Accept {
+extension WorkloadConfiguration.AcceptRule {
     var encodedEntry: CBOR {
         .array(
             [.text(from.description), .array(ports.map { .unsigned(UInt64($0)) })]

@@ -65,11 +65,11 @@ extension IPAddress {
     package init?(literal text: String) {
         var text = text
         if text.hasPrefix("["), text.hasSuffix("]") { text = String(text.dropFirst().dropLast()) }
-        if NetworkLiteral.isIPv4(text) {
+        if NetworkAddressSyntax.isIPv4(text) {
             self.init(parsing: text)
             return
         }
-        guard NetworkLiteral.isIPv6(text), let address = IPAddress(groups: text) else { return nil }
+        guard NetworkAddressSyntax.isIPv6(text), let address = IPAddress(groups: text) else { return nil }
         // Convert an IPv4-mapped IPv6 address to IPv4.
         if address.high == 0, address.low >> 32 == 0xFFFF {
             self.init(v4: UInt32(truncatingIfNeeded: address.low))
@@ -78,7 +78,7 @@ extension IPAddress {
         }
     }
 
-    /// Parses a text that `NetworkLiteral` has accepted as an IPv6 address.
+    /// Parses a text that `NetworkAddressSyntax` has accepted as an IPv6 address.
     private init?(groups text: String) {
         var before: [UInt8] = []
         var after: [UInt8]?

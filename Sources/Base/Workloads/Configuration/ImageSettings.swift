@@ -12,7 +12,7 @@ package struct ImageSettings: Hashable, Sendable {
     /// The working directory; empty to use the image's, or else the launcher's.
     package var directory = ""
     package var volumes: [Volume] = []
-    package var devices: [Device] = []
+    package var devices: [HostDevice] = []
     /// The host name that the program sees; empty for the workload's name.
     package var hostName = ""
     /// Capabilities added to (`NET_ADMIN`) or dropped from (`-CHOWN`) docker's defaults; `ALL` means every one.
@@ -94,14 +94,14 @@ extension Volume {
 extension ConfigurationGrammar {
     /// Parses `SOURCE:TARGET`, optionally followed by a colon and Docker's options: `ro`, `rslave`, `size=`, and others that have
     /// no effect here.
-    package static func volume(_ text: String) throws(ConfigurationError) -> Volume {
+    package static func parseVolume(_ text: String) throws(ConfigurationError) -> Volume {
         let fix =
             "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and append :ro for read-only"
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard (2...3).contains(parts.count), !parts[0].isEmpty, !text.utf8.contains(0) else {
             throw ConfigurationError("the volume \"\(text)\" isn't SOURCE:DIR", fix: fix)
         }
-        let target = try volumeTarget(parts[1])
+        let target = try parseMountTarget(parts[1])
         var isReadOnly = false
         var size: UInt64 = 0
         let options = parts.count == 3 ? parts[2].split(separator: ",").map { $0.lowercased() } : []
@@ -113,7 +113,8 @@ extension ConfigurationGrammar {
             case "rw", "z", "consistent", "cached", "delegated", "nocopy", "rbind", "rprivate", "private":
                 break
             case _ where option.hasPrefix("size="):
-                guard let bytes = bytes(String(option.dropFirst(5))), (1...0x1p60).contains(bytes) else {
+                guard let bytes = parseByteCount(String(option.dropFirst(5))), (1...0x1p60).contains(bytes)
+                else {
                     throw ConfigurationError(
                         "the volume \"\(text)\" has an invalid size", fix: "write size=64m")
                 }
@@ -127,7 +128,7 @@ extension ConfigurationGrammar {
         if source == "memory" { return Volume(.memory(size), at: target) }
         if source.hasPrefix("memory/") {
             var volume = Volume(.memory(size), at: target, isReadOnly: isReadOnly)
-            volume.sharing = try volumeName(String(source.dropFirst(7)))
+            volume.sharing = try parseVolumeName(String(source.dropFirst(7)))
             return volume
         }
         guard size == 0 else {
@@ -141,11 +142,11 @@ extension ConfigurationGrammar {
             throw ConfigurationError(
                 "~ isn't expanded in the volume \"\(text)\"", fix: "use an absolute path")
         }
-        return Volume(.named(try volumeName(source)), at: target, isReadOnly: isReadOnly)
+        return Volume(.named(try parseVolumeName(source)), at: target, isReadOnly: isReadOnly)
     }
 
     /// Validates and normalizes a mount target: an absolute path other than `/`, without `.` or `..`.
-    package static func volumeTarget(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseMountTarget(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/").map(String.init)
         guard text.hasPrefix("/"), !parts.isEmpty, !parts.contains("."), !parts.contains(".."),
             !text.utf8.contains(0)
@@ -157,10 +158,10 @@ extension ConfigurationGrammar {
         return "/" + parts.joined(separator: "/")
     }
 
-    package static func volumeName(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseVolumeName(_ text: String) throws(ConfigurationError) -> String {
         let bytes = Array(text.utf8)
-        guard (1...128).contains(bytes.count), NetworkLiteral.isAlphanumeric(bytes[0]),
-            bytes.allSatisfy({ NetworkLiteral.isAlphanumeric($0) || "_.-".utf8.contains($0) })
+        guard (1...128).contains(bytes.count), NetworkAddressSyntax.isAlphanumeric(bytes[0]),
+            bytes.allSatisfy({ NetworkAddressSyntax.isAlphanumeric($0) || "_.-".utf8.contains($0) })
         else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid volume name",
@@ -170,7 +171,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses the host name that an image's program sees; it may be empty.
-    package static func hostName(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseHostName(_ text: String) throws(ConfigurationError) -> String {
         guard text.utf8.count <= 64, text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid hostname", fix: "use at most 64 printable ASCII characters")
@@ -179,7 +180,7 @@ extension ConfigurationGrammar {
     }
 
     /// Validates an environment variable of the form `NAME=value`.
-    package static func environmentVariable(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseEnvironmentVariable(_ text: String) throws(ConfigurationError) -> String {
         guard let end = text.firstIndex(of: "="), end > text.startIndex, !text.utf8.contains(0) else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid environment variable", fix: "write NAME=value")
@@ -188,7 +189,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses and normalizes a capability: `NET_ADMIN`, `CAP_NET_ADMIN`, `-CHOWN` or `ALL`.
-    package static func capability(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseCapability(_ text: String) throws(ConfigurationError) -> String {
         let upper = text.uppercased()
         let isTaken = upper.hasPrefix("-")
         var name = isTaken ? String(upper.dropFirst()) : upper
@@ -203,7 +204,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a signal written as `SIGQUIT`, `quit` or `3`, and returns its `SIG…` name.
-    package static func stopSignal(_ text: String) throws(ConfigurationError) -> String {
+    package static func parseStopSignal(_ text: String) throws(ConfigurationError) -> String {
         let upper = text.uppercased()
         let name = upper.hasPrefix("SIG") ? String(upper.dropFirst(3)) : upper
         let numbers = ImageSettings.signals
@@ -222,7 +223,7 @@ extension ConfigurationGrammar {
         name.hasPrefix("RTMIN+") && UInt8(name.dropFirst(6)).map { $0 <= 30 } == true
     }
 
-    static func boolean(_ text: String, of key: String) throws(ConfigurationError) -> Bool {
+    static func parseBooleanValue(_ text: String, of key: String) throws(ConfigurationError) -> Bool {
         switch text.lowercased() {
         case "true", "yes", "on": return true
         case "false", "no", "off": return false
@@ -284,13 +285,15 @@ extension ImageSettings {
         isReadOnly = try fields.bool(7)
         stopSignal = try fields.text(8)
         for text in try fields.texts(4) {
-            guard let volume = try? ConfigurationGrammar.volume(text) else {
+            guard let volume = try? ConfigurationGrammar.parseVolume(text) else {
                 throw fields.invalidFieldError("volumes")
             }
             volumes.append(volume)
         }
         for text in fields.has(9) ? try fields.texts(9) : [] {
-            guard let device = try? Device(parsing: text) else { throw fields.invalidFieldError("devices") }
+            guard let device = try? HostDevice(parsing: text) else {
+                throw fields.invalidFieldError("devices")
+            }
             devices.append(device)
         }
     }

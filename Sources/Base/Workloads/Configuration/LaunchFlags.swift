@@ -21,15 +21,15 @@ package struct LaunchFlags: Hashable, Sendable {
     /// Parses and records a flag's value.
     ///
     /// - Parameter key: a key that has a flag, other than the workload's name and namespace.
-    package mutating func read(
-        _ text: String, of key: ConfigurationKey, _ names: NameResolutionContext
+    package mutating func parseFlagValue(
+        _ text: String, for key: ConfigurationKey, _ names: NameResolutionContext
     ) throws(ConfigurationError) {
         try key.read(text, names, &values)
         if !key.isList { given.insert(key.name) }
     }
 
     /// Applies the flags to a config file's configuration. Single values override the file's, and lists extend the file's.
-    package func apply(_ configuration: inout WorkloadConfiguration) {
+    package func apply(to configuration: inout WorkloadConfiguration) {
         // Return early if there are no flags, because building the table of keys takes a millisecond and most launches have only
         // a file.
         guard !given.isEmpty || values != LaunchFlags.empty else { return }
@@ -50,7 +50,7 @@ extension LaunchFlags {
     private static let command = "command"
 
     /// Encodes the flags as a configuration, plus the names of the single-valued keys that they set.
-    package func encoded(of workload: WorkloadName) -> [UInt8] {
+    package func encoded(for workload: WorkloadName) -> [UInt8] {
         var values = values
         values.workload = workload
         var names = LaunchFlags.keys.map(\.name).filter(given.contains)

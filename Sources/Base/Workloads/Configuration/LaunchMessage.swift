@@ -23,7 +23,7 @@ package enum LaunchProtocolLevel {
     package static let draining: UInt64 = 5
     /// The level that adds `SidecarMessage.startHTTP`, including for gateways.
     package static let balancing: UInt64 = 6
-    /// The level from which the workload's network has routes for `SubstituteAddresses.baseV6`.
+    /// The level from which the workload's network has routes for `SubstituteClientAddresses.baseV6`.
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
@@ -35,10 +35,10 @@ package enum LaunchProtocolLevel {
 /// A message from the launcher to the sidecar.
 package enum LauncherMessage: Hashable, Sendable {
     /// The first message. The sidecar fetches its certificate while the namespaces are built.
-    case start(SidecarStart)
+    case start(SidecarStartParameters)
     /// The network namespaces are ready. The attached descriptors are, in order: the workload's namespace (W), the sidecar's
     /// namespace (M; veth only), and the TAP device (if `hasTAP`).
-    case network(SidecarNetwork)
+    case network(SidecarNetworkSetup)
     /// Carries the host socket for a port that `publish` lists.
     case published
     /// The workload is running, with this process id on the host.
@@ -59,7 +59,7 @@ package enum LauncherMessage: Hashable, Sendable {
     /// `left`.
     case leave
     /// The reply to `openPort`: either a `failure` of 0 with the socket attached, or an errno.
-    case port(Publication, failure: Int32)
+    case port(PortPublication, failure: Int32)
     /// Tells the sidecar to discard the bytes that it hasn't delivered since `finish`, and exit.
     case stopDraining
     /// The instance's directory was removed and created again, so the sidecar must recreate its files and sockets there.
@@ -110,9 +110,9 @@ package enum SidecarMessage: Hashable, Sendable {
     /// The reply to `LauncherMessage.leave`: the workloads that call this instance have been notified that it is stopping.
     case left
     /// Requests the host socket for this `publish` entry, for a launch without a program.
-    case openPort(Publication)
+    case openPort(PortPublication)
     /// The sidecar now needs only the sockets of these `publish` entries.
-    case keepPorts([Publication])
+    case keepPorts([PortPublication])
     /// A client of `mesh forward` wasn't served.
     case clientRefused
     /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects. The launcher should
@@ -127,7 +127,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case unknown
 }
 
-package struct SidecarStart: Hashable, Sendable {
+package struct SidecarStartParameters: Hashable, Sendable {
     /// The canonical encoding of the `WorkloadConfiguration`.
     package var configuration: [UInt8]
     package var instance: InstanceID
@@ -170,7 +170,7 @@ package struct SidecarStart: Hashable, Sendable {
     }
 }
 
-package struct SidecarNetwork: Hashable, Sendable {
+package struct SidecarNetworkSetup: Hashable, Sendable {
     /// The chosen datapath: `veth` or `slirp`, never `auto`.
     package var datapath: WorkloadConfiguration.Datapath
     package var hasTAP: Bool
@@ -184,7 +184,7 @@ package struct SidecarNetwork: Hashable, Sendable {
 }
 
 /// How the user-space stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
-package enum StackLaunch {
+package enum StackProcessInterface {
     package static let library = "libslirp.so.0"
     /// The stack's exit code if it can't load the library (EX_UNAVAILABLE).
     package static let missingLibraryCode: Int32 = 69
@@ -194,19 +194,19 @@ package enum StackLaunch {
 }
 
 /// How the process that runs scripts is started: `mesh-sidecar scripts`.
-package enum ScriptLaunch {
+package enum ScriptProcessInterface {
     package static let subcommand = "scripts"
     package static let channelDescriptor: Int32 = 3
 }
 
 /// How the process that inspects HTTP requests is started: `mesh-sidecar http`.
-package enum HTTPLaunch {
+package enum HTTPProcessInterface {
     package static let subcommand: String = "http"
     package static let channelDescriptor: Int32 = 3
 }
 
 /// How the state store's process is started: `mesh-sidecar state`.
-package enum StateLaunch {
+package enum StateProcessInterface {
     package static let subcommand = "state"
     package static let channelDescriptor: Int32 = 3
     package static let directoryDescriptor: Int32 = 4
@@ -254,16 +254,16 @@ extension LauncherMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "launcher message")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "launcher message")
         switch kind {
-        case 1: self = .start(try SidecarStart(fields))
+        case 1: self = .start(try SidecarStartParameters(fields))
         case 2:
-            let network = try SidecarNetwork(
+            let network = try SidecarNetworkSetup(
                 datapath: fields.enumCase(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2))
             try fields.require(network.datapath != .auto, "network")
             self = .network(network)
-        case 3: self = .workload(processID: try fields.bitPattern(0, "processID"))
-        case 4: self = .finish(waitStatus: try fields.bitPattern(0, "waitStatus"))
+        case 3: self = .workload(processID: try fields.int32FromBitPattern(0, "processID"))
+        case 4: self = .finish(waitStatus: try fields.int32FromBitPattern(0, "waitStatus"))
         case 5: self = .published
         case 6: self = .speaks(try fields.unsigned(0, "version"))
         case 7: self = .kept(try fields.text(0, "name"))
@@ -272,13 +272,15 @@ extension LauncherMessage {
         case 150: self = .stopDraining
         case 151: self = .rewriteFiles
         case 70: self = .leave
-        case 71: self = try .port(Publication(fields.item(0)), failure: fields.bitPattern(1, "failure"))
+        case 71:
+            self = try .port(
+                PortPublication(fields.item(0)), failure: fields.int32FromBitPattern(1, "failure"))
         default: self = .unknown
         }
     }
 }
 
-extension SidecarStart {
+extension SidecarStartParameters {
     fileprivate init(_ fields: CBORFields) throws(CBORError) {
         try fields.require(fields.count >= 12)
         configuration = try fields.bytes(0)
@@ -329,7 +331,7 @@ extension SidecarMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "sidecar message")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "sidecar message")
         switch kind {
         case 1: self = .ready
         case 2: self = .failed(try fields.text(0))
@@ -346,8 +348,8 @@ extension SidecarMessage {
         case 105:
             self = .verdict(UInt32(truncatingIfNeeded: try fields.unsigned(0)), passes: fields.isTrue(1))
         case 70: self = .left
-        case 71: self = .openPort(try Publication(fields.elements.last ?? .null))
-        case 72: self = .keepPorts(try fields.elements.map(Publication.init))
+        case 71: self = .openPort(try PortPublication(fields.elements.last ?? .null))
+        case 72: self = .keepPorts(try fields.elements.map(PortPublication.init))
         case 73: self = .clientRefused
         case 130: self = .handsOver
         case 140: self = .startState

@@ -7,9 +7,9 @@ extension ConfigurationGrammar {
     ///
     /// Units follow Docker: they are powers of 1,024, in any letter case, with or without `i` and `b`. (Redis reads `mb` the same
     /// way, but `m` alone as a million.)
-    package static func memory(_ text: String) throws(ConfigurationError) -> UInt64 {
+    package static func parseStateMemoryLimit(_ text: String) throws(ConfigurationError) -> UInt64 {
         let fix = "use a size of at least 1MiB, such as 256MiB"
-        guard let bytes = bytes(text) else {
+        guard let bytes = parseByteCount(text) else {
             throw ConfigurationError("\"\(text)\" is not a valid memory size", fix: fix)
         }
         guard bytes >= Double(Limits.stateMemoryMinimum) else {
@@ -24,7 +24,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a number of bytes with an optional unit. Returns nil if the text is invalid.
-    package static func bytes(_ text: String) -> Double? {
+    package static func parseByteCount(_ text: String) -> Double? {
         let isDigit = { (byte: UInt8) in (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
         let number = text.utf8.prefix { isDigit($0) || $0 == UInt8(ascii: ".") }
         guard let first = number.first, let last = number.last, isDigit(first), isDigit(last),

@@ -35,27 +35,27 @@ package struct MeshPaths: Hashable, Sendable {
     package init(
         userID: UInt32, home: String?, environment: (String) -> String?, isUsable: (String) -> Bool
     ) {
-        func variable(_ name: String) -> String? {
+        func absolutePathVariable(_ name: String) -> String? {
             environment(name).flatMap { $0.hasPrefix("/") ? $0 : nil }
         }
         if userID == 0 {
             self.init(
-                runtime: variable("MESH_RUNTIME_DIR") ?? "/run/mesh",
-                state: variable("MESH_STATE_DIR") ?? "/var/lib/mesh",
-                config: variable("MESH_CONFIG_DIR") ?? "/etc/mesh",
-                cache: variable("MESH_CACHE_DIR") ?? "/var/cache/mesh")
+                runtime: absolutePathVariable("MESH_RUNTIME_DIR") ?? "/run/mesh",
+                state: absolutePathVariable("MESH_STATE_DIR") ?? "/var/lib/mesh",
+                config: absolutePathVariable("MESH_CONFIG_DIR") ?? "/etc/mesh",
+                cache: absolutePathVariable("MESH_CACHE_DIR") ?? "/var/cache/mesh")
             return
         }
         let home = home ?? "/nonexistent"
         let state =
-            variable("MESH_STATE_DIR")
-            ?? (variable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
-        var runtime = variable("MESH_RUNTIME_DIR")
+            absolutePathVariable("MESH_STATE_DIR")
+            ?? (absolutePathVariable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
+        var runtime = absolutePathVariable("MESH_RUNTIME_DIR")
         // If a runner has created its directory under `state`, use that runtime directory. Managed workloads outlive the login
         // session and its XDG_RUNTIME_DIR.
         let lasting = state + "/run"
         if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
-        if runtime == nil, let session = variable("XDG_RUNTIME_DIR"), isUsable(session) {
+        if runtime == nil, let session = absolutePathVariable("XDG_RUNTIME_DIR"), isUsable(session) {
             runtime = session + "/mesh"
         }
         if runtime == nil {
@@ -67,10 +67,10 @@ package struct MeshPaths: Hashable, Sendable {
         }
         self.init(
             runtime: runtime ?? lasting, state: state,
-            config: variable("MESH_CONFIG_DIR")
-                ?? (variable("XDG_CONFIG_HOME") ?? home + "/.config") + "/mesh",
-            cache: variable("MESH_CACHE_DIR")
-                ?? (variable("XDG_CACHE_HOME") ?? home + "/.cache") + "/mesh")
+            config: absolutePathVariable("MESH_CONFIG_DIR")
+                ?? (absolutePathVariable("XDG_CONFIG_HOME") ?? home + "/.config") + "/mesh",
+            cache: absolutePathVariable("MESH_CACHE_DIR")
+                ?? (absolutePathVariable("XDG_CACHE_HOME") ?? home + "/.cache") + "/mesh")
     }
 
     /// The environment variables that select directories: mesh's own, and the XDG variables that a login session may set.
@@ -109,11 +109,11 @@ package struct MeshPaths: Hashable, Sendable {
     package var trustDirectory: String { domain + "/trust" }
     package var trustBundleFile: String { trustDirectory + "/bundle" }
     /// Returns the cache path of a config file's compiled form, which depends on the contents of the file and of the trust bundle.
-    package func compiledFile(_ content: [UInt8], in bundle: [UInt8]) -> String {
+    package func compiledConfigCachePath(content: [UInt8], trustBundle bundle: [UInt8]) -> String {
         let key = SHA256.hash(SHA256.hash(content) + SHA256.hash(bundle)).hex
         return "\(cache)/config/\(key)-\(WorkloadConfiguration.schema)"
     }
-    package static func compiledFile(_ kept: String, beside configuration: String) -> String {
+    package static func compiledConfigPath(cachePath kept: String, beside configuration: String) -> String {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
     package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
@@ -159,7 +159,7 @@ package struct MeshPaths: Hashable, Sendable {
     package var nodeConfigurationFile: String { config + "/node.yaml" }
 
     /// Returns a managed workload's directory, which holds `spec`, the config file for mesh-launch, `launch` and `output`.
-    package func managedDirectory(_ workload: WorkloadName) -> String {
+    package func managedWorkloadDirectory(_ workload: WorkloadName) -> String {
         "\(managedDirectory)/\(workload.namespace)/\(workload.name)"
     }
 

@@ -34,7 +34,9 @@ package struct NameAlias: Hashable, Sendable {
 
 extension ConfigurationGrammar {
     /// Parses an alias: `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
-    package static func nameAlias(_ text: String, namespace: String) throws(ConfigurationError) -> NameAlias {
+    package static func parseNameAlias(_ text: String, namespace: String) throws(ConfigurationError)
+        -> NameAlias
+    {
         guard let end = text.firstIndex(of: "=") else {
             throw ConfigurationError("the alias \"\(text)\" has no target", fix: "write {database: db}")
         }
@@ -45,7 +47,9 @@ extension ConfigurationGrammar {
             name.utf8.count <= 253
             && labels.allSatisfy { label in
                 (1...63).contains(label.utf8.count)
-                    && label.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_".utf8.contains($0) }
+                    && label.utf8.allSatisfy {
+                        NetworkAddressSyntax.isAlphanumeric($0) || "-_".utf8.contains($0)
+                    }
             }
         guard isName, labels.last != "mesh", name != "localhost" else {
             throw ConfigurationError(
@@ -54,17 +58,17 @@ extension ConfigurationGrammar {
             )
         }
         let target = String(text[text.index(after: end)...])
-        if NetworkLiteral.isAddress(target) { return NameAlias(name, .address(target)) }
+        if NetworkAddressSyntax.isAddress(target) { return NameAlias(name, .address(target)) }
         if labels[0].hasPrefix("_"), let colon = target.lastIndex(of: ":") {
             let host = target[..<colon].lowercased()
-            guard NetworkLiteral.isHostName(host) else {
+            guard NetworkAddressSyntax.isHostName(host) else {
                 throw ConfigurationError(
                     "\"\(host)\" is not a valid hostname", fix: "write {_http._tcp.web: web:80}")
             }
             return NameAlias(
-                name, .service(host, port: try port(String(target[target.index(after: colon)...]))))
+                name, .service(host, port: try parsePort(String(target[target.index(after: colon)...]))))
         }
-        if target.contains("."), NetworkLiteral.isHostName(target.lowercased()),
+        if target.contains("."), NetworkAddressSyntax.isHostName(target.lowercased()),
             !target.lowercased().hasSuffix(".mesh")
         {
             return NameAlias(name, .host(target.lowercased()))
@@ -78,7 +82,8 @@ extension ConfigurationGrammar {
         return NameAlias(
             name,
             .workload(
-                try workload(namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
+                try parseWorkloadName(
+                    namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
             ))
     }
 }

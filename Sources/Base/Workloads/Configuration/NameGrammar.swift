@@ -3,39 +3,42 @@
 import Identity
 import Primitives
 
-extension WorkloadConfiguration.Call {
+extension WorkloadConfiguration.CallRule {
     /// Parses a callee: `web`, `namespace/web`, `web:8080` (with a port, connections wait for the callee), or `http://web.mesh:8080/`.
     ///
     /// - Parameters:
     ///   - namespace: the namespace to use if the name doesn't specify one.
     ///   - trustDomain: the local trust domain, if known.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
-        let plain = try WebAddress(parsing: text)?.callee ?? text
-        let (name, port) = ConfigurationGrammar.nameAndPorts(plain)
-        let pattern = try ConfigurationGrammar.pattern(name, namespace: namespace, trustDomain: trustDomain)
+        let plain = try HostPortURL(parsing: text)?.callee ?? text
+        let (name, port) = ConfigurationGrammar.splitNameAndPorts(plain)
+        let pattern = try ConfigurationGrammar.parseWorkloadPattern(
+            name, namespace: namespace, trustDomain: trustDomain)
         guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
             throw ConfigurationError(
                 "cannot call the pattern \"\(text)\"",
                 fix: "list each workload, because * is valid only in accepts")
         }
         self.init(
-            target: try ConfigurationGrammar.workload(namespace: space, name: name),
-            port: try port.map { (port) throws(ConfigurationError) in try ConfigurationGrammar.port(port) })
+            target: try ConfigurationGrammar.parseWorkloadName(namespace: space, name: name),
+            port: try port.map { (port) throws(ConfigurationError) in try ConfigurationGrammar.parsePort(port)
+            })
     }
 }
 
-extension WorkloadConfiguration.Accept {
+extension WorkloadConfiguration.AcceptRule {
     /// Parses `client` or `client:8080,8081`, optionally followed by request rules such as `=GET /items/*, POST /orders`.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
         let parts: [Substring] = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-        let (name, list) = ConfigurationGrammar.nameAndPorts(String(parts[0]))
+        let (name, list) = ConfigurationGrammar.splitNameAndPorts(String(parts[0]))
         var ports: [UInt16] = []
         for port in list?.split(separator: ",", omittingEmptySubsequences: false) ?? [] {
-            ports.append(try ConfigurationGrammar.port(String(port)))
+            ports.append(try ConfigurationGrammar.parsePort(String(port)))
         }
         self.init(
-            from: try ConfigurationGrammar.pattern(name, namespace: namespace, trustDomain: trustDomain),
-            ports: ports, requests: parts.count == 2 ? try RequestRule.list(inline: parts[1]) : [])
+            from: try ConfigurationGrammar.parseWorkloadPattern(
+                name, namespace: namespace, trustDomain: trustDomain),
+            ports: ports, requests: parts.count == 2 ? try RequestRule.parseList(inline: parts[1]) : [])
     }
 }
 
@@ -43,7 +46,7 @@ extension ConfigurationGrammar {
     private static let scheme = "spiffe://"
 
     /// Splits `client:8080,8081` at the colon.
-    static func nameAndPorts(_ text: String) -> (name: String, ports: String?) {
+    static func splitNameAndPorts(_ text: String) -> (name: String, ports: String?) {
         let start = text.index(text.startIndex, offsetBy: text.hasPrefix(scheme) ? scheme.count : 0)
         guard let colon = text[start...].firstIndex(of: ":") else { return (text, nil) }
         return (String(text[..<colon]), String(text[text.index(after: colon)...]))
@@ -51,13 +54,13 @@ extension ConfigurationGrammar {
 
     /// Parses a workload pattern: `name`, `namespace/name` or `domain/namespace/name`, in which the namespace and name may be
     /// `*`; `spiffe://domain/ns/namespace/w/name`, as `mesh status` prints it; or the DNS name `name.mesh`.
-    package static func pattern(
+    package static func parseWorkloadPattern(
         _ text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
         do {
             let plain = try normalizedName(text, namespace: namespace)
             let pattern = try IdentityPattern(parsing: plain, namespace: namespace, trustDomain: trustDomain)
-            if case .exactly(let space) = pattern.namespace { _ = try self.namespace(space) }
+            if case .exactly(let space) = pattern.namespace { _ = try self.parseNamespace(space) }
             if case .exactly("state") = pattern.name {
                 throw ConfigurationError(
                     "the workload name \"state\" is reserved", fix: "choose another name")
@@ -74,7 +77,7 @@ extension ConfigurationGrammar {
         } catch {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid workload name",
-                fix: labelAdvice(text)
+                fix: dnsLabelSuggestion(text)
                     ?? "write name or namespace/name, using a-z, 0-9 and -, or * for a whole part")
         }
     }
@@ -91,16 +94,17 @@ extension ConfigurationGrammar {
             }
             return "\(parts[0])/\(parts[2])/\(parts[4])"
         }
-        if text == MeshNames.state {
+        if text == MeshDNSNames.state {
             throw ConfigurationError(
                 "\(text) is the workload's own state, which needs no permission", fix: "remove it")
         }
-        if text.hasSuffix(".mesh"), case .workload(let name) = MeshNames.parse(text, namespace: namespace) {
+        if text.hasSuffix(".mesh"), case .workload(let name) = MeshDNSNames.parse(text, namespace: namespace)
+        {
             return name.description
         }
         // Normalize only the namespace and name, because the first of three parts is a trust domain, whose spelling must not change.
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        return (parts.dropLast(2) + parts.suffix(2).map(MeshNames.replacingUnderscores)).joined(
+        return (parts.dropLast(2) + parts.suffix(2).map(MeshDNSNames.replacingUnderscores)).joined(
             separator: "/")
     }
 }

@@ -3,14 +3,14 @@
 import Primitives
 
 package struct NetworkSettings: Hashable, Sendable {
-    package enum Addresses: Hashable, Sendable {
+    package enum VirtualAddressRangeSetting: Hashable, Sendable {
         case automatic
         /// Use a private address range, even for a workload that has so far used the original range, 198.18.0.0/15.
         case `private`
-        case range(MeshRange)
+        case range(VirtualAddressRange)
     }
 
-    package var addresses = Addresses.automatic
+    package var addresses = VirtualAddressRangeSetting.automatic
     /// Whether mDNS and SSDP are relayed.
     package var discovers = false
     /// The last port of each range in `serves`, keyed by its first port. `serves` itself stores only the first port, so earlier
@@ -20,12 +20,12 @@ package struct NetworkSettings: Hashable, Sendable {
     package init() {}
 }
 
-extension NetworkSettings.Addresses {
+extension NetworkSettings.VirtualAddressRangeSetting {
     init(parsing text: String) throws(ConfigurationError) {
         switch text.lowercased() {
         case "auto": self = .automatic
         case "private": self = .private
-        default: self = .range(try MeshRange(parsing: text))
+        default: self = .range(try VirtualAddressRange(parsing: text))
         }
     }
 
@@ -40,7 +40,7 @@ extension NetworkSettings.Addresses {
 
 extension ConfigurationKey {
     static let network: [ConfigurationKey] = [
-        .single(
+        .singleValueKey(
             "addresses", \.network.addresses, .atNextStart,
             Flag("--addresses", "RANGE", "the virtual address range: auto, private or a /15"),
             example: "172.30.0.0/15",
@@ -49,8 +49,10 @@ extension ConfigurationKey {
             gets and keeps a private range that overlaps no host network or `egress` entry, usually \
             `10.198.0.0/15`. `private` moves a workload from `198.18.0.0/15` to such a range.
             """, value: { .text($0.spelling) },
-            read: { (text, _) throws(ConfigurationError) in try NetworkSettings.Addresses(parsing: text) }),
-        .single(
+            read: { (text, _) throws(ConfigurationError) in
+                try NetworkSettings.VirtualAddressRangeSetting(parsing: text)
+            }),
+        .singleValueKey(
             "lan", \.network.discovers, .atNextStart,
             Flag("--lan", "WORD", "discover: relay mDNS and SSDP; or none", words: ["discover", "none"]),
             example: "discover",
@@ -76,17 +78,17 @@ extension NetworkSettings {
     var item: CBOR? {
         guard self != NetworkSettings() else { return nil }
         return .array([
-            .text(addresses.spelling), .bool(discovers), WorkloadConfiguration.item(of: lastPorts),
+            .text(addresses.spelling), .bool(discovers), WorkloadConfiguration.encodePortMap(lastPorts),
         ])
     }
 
     init(_ item: CBOR?) throws(CBORError) {
         guard let item else { return }
         let fields = try CBORFields(array: item, of: "network")
-        addresses = try fields.text(0, as: Addresses.init(parsing:))
+        addresses = try fields.text(0, as: VirtualAddressRangeSetting.init(parsing:))
         try fields.require(fields[0] == .text(addresses.spelling))
         discovers = try fields.bool(1)
-        lastPorts = try WorkloadConfiguration.targets(fields.array(2))
+        lastPorts = try WorkloadConfiguration.decodePortMap(fields.array(2))
         guard lastPorts.allSatisfy({ $0.key.port < $0.value }) else { throw .unexpected(field: "serves") }
     }
 }

@@ -12,9 +12,9 @@ package struct NodeConfiguration: Hashable, Sendable {
     /// The `host:port` endpoints of the nodes that this node dials. In a large domain, it does so only while it has few other
     /// neighbours.
     package var seeds: [String]
-    /// Additional ways to find the domain's hosts, as raw values of `Discovery`.
+    /// Additional ways to find the domain's hosts, as raw values of `DiscoveryMethod`.
     package var discover: [String]
-    /// Whether this host relays calls between other hosts, and at what rate (see `Relaying`). Has at most one entry.
+    /// Whether this host relays calls between other hosts, and at what rate (see `RelayMode`). Has at most one entry.
     package var relay: [String]
     /// The `host:port` endpoints of the DHT nodes at which discovery on the internet begins. If empty, the well-known nodes are used.
     package var bootstrap: [String]
@@ -34,7 +34,7 @@ package struct NodeConfiguration: Hashable, Sendable {
         self.zone = zone
     }
 
-    package enum Discovery: String, CaseIterable, Sendable {
+    package enum DiscoveryMethod: String, CaseIterable, Sendable {
         /// Hosts are dialled at the addresses that they have announced.
         case hosts
         /// Hosts on the same local network discover each other by multicast.
@@ -43,26 +43,26 @@ package struct NodeConfiguration: Hashable, Sendable {
         case internet
 
         /// The default that `mesh invite` and `mesh join` write. Discovery on the internet is opt-in.
-        package static let usual = [Discovery.hosts, .lan]
+        package static let usual = [DiscoveryMethod.hosts, .lan]
     }
 
     /// Whether calls between other hosts may go through this one.
-    package enum Relaying: Hashable, Sendable {
+    package enum RelayMode: Hashable, Sendable {
         case off
         case unlimited
         /// Relaying is limited to this many bytes per second, for all relayed calls together.
         case limited(UInt64)
     }
 
-    package var relaying: Relaying {
+    package var relaying: RelayMode {
         switch relay.last {
         case nil, "on": .unlimited
         case "off": .off
-        case let rate?: .limited(UInt64(ConfigurationGrammar.bytes(rate) ?? 0))
+        case let rate?: .limited(UInt64(ConfigurationGrammar.parseByteCount(rate) ?? 0))
         }
     }
 
-    package func discovers(by way: Discovery) -> Bool { discover.contains(way.rawValue) }
+    package func isDiscoveryEnabled(_ way: DiscoveryMethod) -> Bool { discover.contains(way.rawValue) }
 
     /// The seeds other than this node.
     package var otherSeeds: [String] {
@@ -73,7 +73,7 @@ package struct NodeConfiguration: Hashable, Sendable {
 // MARK: - Canonical form
 
 extension NodeConfiguration {
-    private enum Key {
+    private enum FieldKey {
         static let schema: UInt64 = 0
         static let listen: UInt64 = 1
         static let advertise: UInt64 = 2
@@ -88,30 +88,30 @@ extension NodeConfiguration {
 
     package func encoded() -> [UInt8] {
         var fields = CBORFields()
-        fields[Key.schema] = .unsigned(NodeConfiguration.schema)
-        fields[Key.listen] = .texts(listen)
-        fields[Key.advertise] = .texts(advertise)
-        fields[Key.seeds] = .texts(seeds)
-        fields[Key.discover] = discover.isEmpty ? nil : .texts(discover)
-        fields[Key.relay] = relay.isEmpty ? nil : .texts(relay)
-        fields[Key.bootstrap] = bootstrap.isEmpty ? nil : .texts(bootstrap)
-        fields[Key.zone] = zone.isEmpty ? nil : .texts(zone)
+        fields[FieldKey.schema] = .unsigned(NodeConfiguration.schema)
+        fields[FieldKey.listen] = .texts(listen)
+        fields[FieldKey.advertise] = .texts(advertise)
+        fields[FieldKey.seeds] = .texts(seeds)
+        fields[FieldKey.discover] = discover.isEmpty ? nil : .texts(discover)
+        fields[FieldKey.relay] = relay.isEmpty ? nil : .texts(relay)
+        fields[FieldKey.bootstrap] = bootstrap.isEmpty ? nil : .texts(bootstrap)
+        fields[FieldKey.zone] = zone.isEmpty ? nil : .texts(zone)
         return fields.item.encoded()
     }
 
     /// Decodes the canonical form.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(try CBOR(canonical: bytes), of: "node configuration")
-        guard try fields.unsigned(Key.schema, "mesh") == NodeConfiguration.schema else {
+        guard try fields.unsigned(FieldKey.schema, "mesh") == NodeConfiguration.schema else {
             throw .unexpected(field: "mesh")
         }
-        listen = try fields.texts(Key.listen, "listen")
-        advertise = try fields.texts(Key.advertise, "advertise")
-        seeds = try fields.texts(Key.seeds, "seeds")
-        discover = fields[Key.discover] == nil ? [] : try fields.texts(Key.discover, "discover")
-        relay = fields[Key.relay] == nil ? [] : try fields.texts(Key.relay, "relay")
-        bootstrap = fields[Key.bootstrap] == nil ? [] : try fields.texts(Key.bootstrap, "bootstrap")
-        zone = fields[Key.zone] == nil ? [] : try fields.texts(Key.zone, "zone")
+        listen = try fields.texts(FieldKey.listen, "listen")
+        advertise = try fields.texts(FieldKey.advertise, "advertise")
+        seeds = try fields.texts(FieldKey.seeds, "seeds")
+        discover = fields[FieldKey.discover] == nil ? [] : try fields.texts(FieldKey.discover, "discover")
+        relay = fields[FieldKey.relay] == nil ? [] : try fields.texts(FieldKey.relay, "relay")
+        bootstrap = fields[FieldKey.bootstrap] == nil ? [] : try fields.texts(FieldKey.bootstrap, "bootstrap")
+        zone = fields[FieldKey.zone] == nil ? [] : try fields.texts(FieldKey.zone, "zone")
         for (list, name) in [
             (listen, "listen"), (advertise, "advertise"), (seeds, "seeds"), (discover, "discover"),
             (relay, "relay"), (bootstrap, "bootstrap"), (zone, "zone"),
@@ -140,7 +140,7 @@ package struct NodeConfigurationKey: Sendable {
             explanation:
                 "The addresses on which this node accepts connections from other nodes. Default: none.",
             read: { (text) throws(ConfigurationError) in
-                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: true)
+                try ConfigurationGrammar.validateEndpoint(text, allowsAnyAddress: true)
             }),
         NodeConfigurationKey(
             name: "advertise", field: \.advertise, example: "192.0.2.7:7400",
@@ -149,7 +149,7 @@ package struct NodeConfigurationKey: Sendable {
                 so all hosts can share one file.
                 """,
             read: { (text) throws(ConfigurationError) in
-                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
+                try ConfigurationGrammar.validateEndpoint(text, allowsAnyAddress: false)
             }),
         NodeConfigurationKey(
             name: "seeds", field: \.seeds, example: "node-b.example.com:7400",
@@ -157,7 +157,7 @@ package struct NodeConfigurationKey: Sendable {
                 The nodes that this node stays connected to. With more than 20 hosts, it does so only while \
                 it has few other neighbours.
                 """,
-            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.validateSeed(text) }),
         NodeConfigurationKey(
             name: "discover", field: \.discover, example: "hosts",
             explanation: """
@@ -169,7 +169,7 @@ package struct NodeConfigurationKey: Sendable {
                 [hosts.md](../guides/hosts.md#over-the-internet).
                 """,
             read: { (text) throws(ConfigurationError) in
-                let way: NodeConfiguration.Discovery = try ConfigurationGrammar.parseKeyword(
+                let way: NodeConfiguration.DiscoveryMethod = try ConfigurationGrammar.parseKeyword(
                     text, of: "discover", fix: "use hosts, lan or internet, or remove the key")
                 return way.rawValue
             }),
@@ -179,14 +179,14 @@ package struct NodeConfigurationKey: Sendable {
                 Whether this host relays connections between hosts that can't reach each other directly: \
                 `on` (the default), `off`, or a total bandwidth limit in bytes per second.
                 """,
-            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.relay(text) }),
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.parseRelaySetting(text) }),
         NodeConfigurationKey(
             name: "bootstrap", field: \.bootstrap, example: "dht.example.com:6881",
             explanation: """
                 With `discover: internet`, the DHT nodes to contact first. Defaults to the well-known public \
                 nodes.
                 """,
-            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.validateSeed(text) }),
         NodeConfigurationKey(
             name: "zone", field: \.zone, example: "eu-west-1a",
             explanation: """
@@ -199,13 +199,13 @@ package struct NodeConfigurationKey: Sendable {
 
 extension ConfigurationGrammar {
     /// Parses `on`, `off`, or a rate such as `10MB` or `10 MB/s`, and returns it in the form that `NodeConfiguration.relaying` reads.
-    static func relay(_ text: String) throws(ConfigurationError) -> String {
+    static func parseRelaySetting(_ text: String) throws(ConfigurationError) -> String {
         let word = text.lowercased()
         if ["on", "yes", "true"].contains(word) { return "on" }
         if ["off", "no", "false"].contains(word) { return "off" }
         let fix = "write on, off, or a number of bytes per second, such as 10MB"
         let rate = word.hasSuffix("/s") ? String(text.dropLast(2)) : text
-        guard let bytes = bytes(rate) else {
+        guard let bytes = parseByteCount(rate) else {
             throw ConfigurationError("\"\(text)\" is not on, off or a rate", fix: fix)
         }
         guard bytes >= Double(Limits.relayRateMinimum), bytes < Double(1 << 50) else {
@@ -216,14 +216,14 @@ extension ConfigurationGrammar {
     }
 
     /// Validates a seed (`name:port`, `192.0.2.7:port` or `[2001:db8::7]:port`), and returns it unchanged.
-    package static func seed(_ text: String) throws(ConfigurationError) -> String {
+    package static func validateSeed(_ text: String) throws(ConfigurationError) -> String {
         let fix = "write host:port, such as node-b.example.com:7400"
-        let (host, _) = try hostAndPort(text, fix: fix)
-        let isAddress = NetworkLiteral.isAddress(host)
-        guard isAddress || NetworkLiteral.isHostName(host.lowercased()) else {
+        let (host, _) = try parseHostAndPort(text, fix: fix)
+        let isAddress = NetworkAddressSyntax.isAddress(host)
+        guard isAddress || NetworkAddressSyntax.isHostName(host.lowercased()) else {
             throw ConfigurationError("\"\(host)\" is not a host name or address", fix: fix)
         }
-        guard !isAddress || !NetworkLiteral.isUnspecified(host) else {
+        guard !isAddress || !NetworkAddressSyntax.isUnspecified(host) else {
             throw ConfigurationError("\"\(text)\" is not a connectable address", fix: fix)
         }
         return text

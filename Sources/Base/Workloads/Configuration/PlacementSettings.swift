@@ -33,7 +33,7 @@ package struct PlacementSettings: Hashable, Sendable {
 
         /// Returns whether a host whose label has the value `own` meets the constraint. `hosts: [a, b]` is encoded as the single
         /// constraint `host=a/b`, which either host meets. Earlier releases parse that constraint, but no host meets it there.
-        package func isMet(by own: String?) -> Bool {
+        package func isMet(byLabelValue own: String?) -> Bool {
             let isAlternative: Bool =
                 label == "host" && value.split(separator: "/").contains { $0 == own ?? "" }
             return (own == value || isAlternative) == isWanted
@@ -56,12 +56,12 @@ package struct PlacementSettings: Hashable, Sendable {
     /// The only host that may run an exclusive workload (its home host). Set when the workload is applied.
     package var home = ""
     /// The settings for the data in the workload's volumes.
-    @Boxed package var data = DataSettings()
+    @Boxed package var data = VolumeDataSettings()
     /// The schedule for checking whether the workload's image tags point to newer images, and updating to them.
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [Site] = []
-    /// The time at which the workload first claimed each of its published ports and site addresses, keyed by `Claim.key`.
+    /// The time at which the workload first claimed each of its published ports and site addresses, keyed by `IngressClaim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
@@ -69,22 +69,22 @@ package struct PlacementSettings: Hashable, Sendable {
 
 extension PlacementSettings {
     /// Parses one value of `instances`: `3`, `each-host`, or one setting of an autoscaling range, such as `min=2`.
-    package mutating func readInstances(_ text: String) throws(ConfigurationError) {
+    package mutating func parseInstancesSetting(_ text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else {
-            count = try ConfigurationGrammar.instances(text)
+            count = try ConfigurationGrammar.parseInstanceCount(text)
             range = nil
             return
         }
         var own = range ?? AutoscalingRange()
-        try own.read(parts[0], parts[1])
+        try own.parseSetting(parts[0], parts[1])
         count = .number(own.least)
         range = own
     }
 }
 
 extension ConfigurationGrammar {
-    package static func instances(_ text: String) throws(ConfigurationError)
+    package static func parseInstanceCount(_ text: String) throws(ConfigurationError)
         -> PlacementSettings.InstanceCount
     {
         let word = text.lowercased()
@@ -108,7 +108,7 @@ extension ConfigurationGrammar {
         }
         switch parts[0].lowercased() {
         case "memory":
-            guard let bytes = bytes(parts[1]), bytes <= 0x1p60 else {
+            guard let bytes = parseByteCount(parts[1]), bytes <= 0x1p60 else {
                 throw ConfigurationError("\"\(parts[1])\" is not a valid memory size", fix: fix)
             }
             reserve.memory = UInt64(bytes)
@@ -123,7 +123,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a host constraint: `disk=ssd`, `disk!=ssd`, a bare host name, or `!a` for every host except `a`.
-    package static func hostConstraint(_ text: String) throws(ConfigurationError)
+    package static func parseHostConstraint(_ text: String) throws(ConfigurationError)
         -> PlacementSettings.HostConstraint
     {
         let fix = "use a host name, !NAME to exclude a host, or LABEL=VALUE"
@@ -144,7 +144,9 @@ extension ConfigurationGrammar {
         }
         let isPlain = { (text: String) in
             (1...128).contains(text.utf8.count)
-                && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_./".utf8.contains($0) }
+                && text.utf8.allSatisfy {
+                    NetworkAddressSyntax.isAlphanumeric($0) || "-_./".utf8.contains($0)
+                }
         }
         guard isPlain(label), isPlain(text) else {
             throw ConfigurationError("\"\(text)\" is not a valid host constraint", fix: fix)
@@ -178,11 +180,11 @@ extension PlacementSettings {
             .texts(conditions.map(\.spelling)),
         ]
         let updates = update != Schedule() || !sites.isEmpty || !claims.isEmpty
-        let isLonger = range != nil || budget != nil || data != DataSettings() || updates
+        let isLonger = range != nil || budget != nil || data != VolumeDataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
         // The remaining fields are extensions, which earlier versions don't read.
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
-        if data != DataSettings() || updates { later.append(data.item) }
+        if data != VolumeDataSettings() || updates { later.append(data.item) }
         if updates { later.append(update == Schedule() ? .null : update.item) }
         // Nest the encoded sites in a byte string, because the messages that carry these settings already reach the CBOR depth limit.
         if !sites.isEmpty || !claims.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
@@ -197,7 +199,7 @@ extension PlacementSettings {
         reserve.memory = try fields.unsigned(1)
         reserve.processors = try fields.unsigned(2)
         try fields.require(fields[3]?.asArray != nil)
-        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.hostConstraint)
+        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.parseHostConstraint)
         guard let home = fields[6]?.asText else { return }
         endsFirst = fields.isTrue(4)
         isExclusive = fields.isTrue(5)
@@ -205,7 +207,7 @@ extension PlacementSettings {
         guard fields.has(8) else { return }
         range = try fields.optionalValue(7, as: AutoscalingRange.init)
         budget = try fields.optionalValue(8, as: AvailabilityBudget.init)
-        data = try fields.optionalValue(9, as: DataSettings.init) ?? DataSettings()
+        data = try fields.optionalValue(9, as: VolumeDataSettings.init) ?? VolumeDataSettings()
         update = try fields.optionalValue(10, as: Schedule.init) ?? Schedule()
         guard let bytes = fields[11]?.asBytes else { return }
         sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []

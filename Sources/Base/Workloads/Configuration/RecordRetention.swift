@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   A running instance limits its own records by rotating through four files (`RecordFile`). The records of exited instances are
-//   removed per instance, oldest first, by the next sidecar that writes records (`RecordSweep`). Both kinds of removal are noted
+//   removed per instance, oldest first, by the next sidecar that writes records (`RecordRetentionPlanner`). Both kinds of removal are noted
 //   in that sidecar's own records, in a line that it signs like any other.
 
 import Identity
@@ -30,11 +30,11 @@ package struct RecordRetention: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses `128MiB` or `128MiB,days=90`.
-    package static func recordRetention(_ text: String) throws(ConfigurationError) -> RecordRetention {
+    package static func parseRecordRetention(_ text: String) throws(ConfigurationError) -> RecordRetention {
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         let least = Limits.recordBoundMinimum
         let most = Limits.recordBoundMaximum
-        guard let bytes = bytes(parts[0]), bytes >= Double(least), bytes <= Double(most) else {
+        guard let bytes = parseByteCount(parts[0]), bytes >= Double(least), bytes <= Double(most) else {
             throw ConfigurationError(
                 "\"\(parts[0])\" is not a valid size for records",
                 fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
@@ -65,7 +65,7 @@ extension RecordRetention {
 }
 
 /// Selects the records of exited instances that are to be removed.
-package struct RecordSweep {
+package struct RecordRetentionPlanner {
     /// The records files of one instance.
     package struct InstanceRecords: Hashable, Sendable {
         /// The workload, as `namespace/name`.
@@ -95,7 +95,7 @@ package struct RecordSweep {
     /// and the host-wide limit.
     ///
     /// - Parameter now: seconds since 1970.
-    package func seriesToRemove(_ all: [InstanceRecords], at now: Int64) -> [InstanceRecords] {
+    package func recordsToRemove(_ all: [InstanceRecords], at now: Int64) -> [InstanceRecords] {
         var (used, counts) = ([String: UInt64](), [String: Int]())
         var host: UInt64 = 0
         var over: [InstanceRecords] = []
@@ -128,7 +128,7 @@ package struct RecordSweep {
 }
 
 /// A summary of the removed records of one workload's exited instances, which is itself written to the records.
-package struct RecordRemoval: Hashable, Sendable {
+package struct RecordRemovalSummary: Hashable, Sendable {
     package var workload: String
     package var instances: Int
     package var bytes: UInt64
@@ -143,9 +143,11 @@ package struct RecordRemoval: Hashable, Sendable {
     }
 
     /// Returns one summary per workload, sorted by workload name.
-    package static func all(of series: [RecordSweep.InstanceRecords]) -> [RecordRemoval] {
+    package static func summarize(_ series: [RecordRetentionPlanner.InstanceRecords])
+        -> [RecordRemovalSummary]
+    {
         Dictionary(grouping: series, by: \.workload).map { workload, series in
-            RecordRemoval(
+            RecordRemovalSummary(
                 workload: workload, instances: series.count, bytes: series.reduce(0) { $0 + $1.bytes },
                 until: WallTime(milliseconds: (series.map(\.modified).max() ?? 0) * 1_000))
         }.sorted { $0.workload < $1.workload }

@@ -36,7 +36,7 @@ package enum RequestMethod {
     }
 
     /// Returns whether some servers ignore the body of a request with this method, and would read it as the next request.
-    package static func mayIgnoreBody(_ method: String) -> Bool {
+    package static func mayServersIgnoreBody(_ method: String) -> Bool {
         switch method {
         case "POST", "PUT": false
         case "GET", "HEAD", "DELETE", "OPTIONS", "TRACE": true

@@ -35,7 +35,7 @@ package struct RequestPath: Hashable, Sendable {
             else { return nil }
             let value: UInt8 = high << 4 | low
             decoded.append(value)
-            if Self.requiresEscape(value) { raw.append(value) } else { raw += Self.escape(value) }
+            if Self.requiresEscape(value) { raw.append(value) } else { raw += Self.percentEncode(value) }
         }
         guard let normalized = Self.normalize(decoded) else { return nil }
         self.raw = raw
@@ -43,17 +43,17 @@ package struct RequestPath: Hashable, Sendable {
     }
 
     /// The target's path as printable ASCII. The query and the authority are omitted, because they may contain credentials.
-    package static func printable(_ target: [UInt8]) -> String {
+    package static func printablePath(_ target: [UInt8]) -> String {
         guard let path = path(in: target) else { return "*" }
         let shown: ArraySlice<UInt8> = path.prefix(200)
         let text: [UInt8] = shown.flatMap {
-            $0 < 0x20 || $0 == 0x7F || requiresEscape($0) ? escape($0) : [$0]
+            $0 < 0x20 || $0 == 0x7F || requiresEscape($0) ? percentEncode($0) : [$0]
         }
         return String(decoding: text, as: UTF8.self) + (shown.count < path.count ? "..." : "")
     }
 
     /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
-    var lenientForm: [UInt8] { Self.makeLenient(normalized) }
+    var lenientForm: [UInt8] { Self.lenientComparisonForm(normalized) }
 
     /// The paths that different servers could read this path as, each in the lenient form that deny rules compare. Nil if servers
     /// disagree on where a `;parameter` ends.
@@ -63,13 +63,14 @@ package struct RequestPath: Hashable, Sendable {
         // With several leading separators, also try the path without its first segment, because a URL parser reads the `a` of
         // //a/b as a host.
         let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
-        guard rest.startIndex > 1 else { return [lenientForm, Self.makeLenient(raw)] }
+        guard rest.startIndex > 1 else { return [lenientForm, Self.lenientComparisonForm(raw)] }
         let tails: [ArraySlice<UInt8>] = [
             rest.drop { !Self.isSeparator($0) }, rest.drop { $0 != Self.slash },
         ]
-        return [lenientForm, Self.makeLenient(raw)]
+        return [lenientForm, Self.lenientComparisonForm(raw)]
             + tails.compactMap { tail in
-                RequestPath(target: [Self.slash] + tail.flatMap { $0 == 0x20 ? Self.escape($0) : [$0] })?
+                RequestPath(
+                    target: [Self.slash] + tail.flatMap { $0 == 0x20 ? Self.percentEncode($0) : [$0] })?
                     .lenientForm
             }
     }
@@ -113,7 +114,7 @@ package struct RequestPath: Hashable, Sendable {
 
     /// Returns the path in a form that ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 is
     /// dropped because it starts the UTF-8 form of Latin-1 spaces.
-    private static func makeLenient(_ path: [UInt8]) -> [UInt8] {
+    private static func lenientComparisonForm(_ path: [UInt8]) -> [UInt8] {
         let text: String? = path.contains { $0 >= 0x80 } ? String(validating: path, as: UTF8.self) : nil
         var loose: [UInt8] = []
         loose.reserveCapacity(path.count + 1)
@@ -175,7 +176,7 @@ package struct RequestPath: Hashable, Sendable {
         byte >= 0x80 || " \"<>[]^`{|}".utf8.contains(byte)
     }
 
-    private static func escape(_ byte: UInt8) -> [UInt8] {
+    private static func percentEncode(_ byte: UInt8) -> [UInt8] {
         [percent] + [byte >> 4, byte & 15].map { $0 < 10 ? 0x30 + $0 : 0x37 + $0 }
     }
 }

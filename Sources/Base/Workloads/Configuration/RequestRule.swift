@@ -79,7 +79,10 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     /// handler for both.
     ///
     /// - Parameter hasHiddenSegments: whether servers disagree on the number of segments in the request's path.
-    package func denies(_ method: String, looseReadings: [[UInt8]], hasHiddenSegments: Bool = false) -> Bool {
+    package func denies(
+        _ method: String, pathInterpretations looseReadings: [[UInt8]],
+        hasAmbiguousSegments hasHiddenSegments: Bool = false
+    ) -> Bool {
         guard self.method ?? method == method || self.method == "GET" && method == "HEAD" else {
             return false
         }
@@ -93,7 +96,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Parses the `requests` of an entry of `accepts`. An empty list is refused, because an entry without rules allows everything.
-    package static func list(_ texts: [String]) throws(ConfigurationError) -> [RequestRule] {
+    package static func parseList(_ texts: [String]) throws(ConfigurationError) -> [RequestRule] {
         guard !texts.isEmpty else {
             throw ConfigurationError(
                 "requests is empty",
@@ -108,7 +111,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
 
     /// Parses a list of rules in flag syntax: `GET /items/*, POST /orders`. A path may contain commas, so only a comma at the end
     /// of a word separates rules.
-    static func list(inline text: Substring) throws(ConfigurationError) -> [RequestRule] {
+    static func parseList(inline text: Substring) throws(ConfigurationError) -> [RequestRule] {
         let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
         var texts: [String] = []
         var start: Int = 0
@@ -117,7 +120,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 String(words[start...index].joined(separator: " ").dropLast(index < words.count - 1 ? 1 : 0)))
             start = index + 1
         }
-        return try list(texts)
+        return try parseList(texts)
     }
 }
 

@@ -22,7 +22,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns a served port's entry as it is written in `serves`.
-    func configurationEntry(_ port: ServicePort) -> ConfigurationValue {
+    func servesEntry(for port: ServicePort) -> ConfigurationValue {
         guard port != .any else { return .text("any") }
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
@@ -58,7 +58,7 @@ extension ConfigurationKey {
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (entry, names, configuration) throws(ConfigurationError) in
-                let (spelling, balancing): (String, String?) = ConfigurationKey.splitBalancing(entry)
+                let (spelling, balancing): (String, String?) = ConfigurationKey.splitBalanceOption(entry)
                 var text: String = spelling
                 if let slash = spelling.lastIndex(of: "/"),
                     let declared = HTTPProtocol(rawValue: spelling[slash...].dropFirst().lowercased())
@@ -70,12 +70,13 @@ extension ConfigurationKey {
                             fix: "list each HTTP port"
                         )
                     }
-                    let port: UInt16 = try ConfigurationGrammar.port(
+                    let port: UInt16 = try ConfigurationGrammar.parsePort(
                         String(text.prefix { $0 != ":" && $0 != "/" }))
                     configuration.httpPorts[ServicePort(port, .tcp)] = declared
                 }
                 if let balancing {
-                    let number: UInt16 = try ConfigurationGrammar.port(String(text.prefix(while: \.isNumber)))
+                    let number: UInt16 = try ConfigurationGrammar.parsePort(
+                        String(text.prefix(while: \.isNumber)))
                     try configuration.setBalancing(balancing, of: ServicePort(number, .tcp))
                 }
                 guard let colon = text.firstIndex(of: ":") else {
@@ -83,7 +84,7 @@ extension ConfigurationKey {
                     guard number.split(separator: "-").count == 2 else {
                         return try plain.read(text, names, &configuration)
                     }
-                    let range = try ConfigurationGrammar.ports(String(number))
+                    let range = try ConfigurationGrammar.parsePortRange(String(number))
                     let first = try ServicePort(parsing: "\(range.lowerBound)" + text[number.endIndex...])
                     configuration.network.lastPorts[first] = range.count > 1 ? range.upperBound : nil
                     return try plain.read(first.description, names, &configuration)
@@ -92,11 +93,11 @@ extension ConfigurationKey {
                     separator: "/", omittingEmptySubsequences: false)
                 let kind = parts.count > 1 ? "/" + parts.dropFirst().joined(separator: "/") : ""
                 let port = try ServicePort(parsing: text[..<colon] + kind)
-                let target = try ConfigurationGrammar.port(String(parts.first ?? ""))
+                let target = try ConfigurationGrammar.parsePort(String(parts.first ?? ""))
                 try plain.read(port.description, names, &configuration)
                 configuration.targets[port] = target == port.port ? nil : target
             },
-            value: { configuration in .list(configuration.serves.map(configuration.configurationEntry)) },
+            value: { configuration in .list(configuration.serves.map(configuration.servesEntry)) },
             differs: {
                 plain.differs($0, $1) || $0.targets != $1.targets || $0.httpPorts != $1.httpPorts
                     || $0.portsBalancedByConnection != $1.portsBalancedByConnection
@@ -125,7 +126,7 @@ extension ConfigurationKey {
     }
 
     /// Separates `8080/http,balance=connection` into the port and the option's value.
-    private static func splitBalancing(_ entry: String) -> (String, String?) {
+    private static func splitBalanceOption(_ entry: String) -> (String, String?) {
         let parts: [Substring] = entry.split(separator: ",", maxSplits: 1)
         guard parts.count == 2, parts[1].hasPrefix("balance=") else { return (entry, nil) }
         return (String(parts[0]), String(parts[1].dropFirst("balance=".count)))
@@ -135,7 +136,7 @@ extension ConfigurationKey {
 // MARK: - Canonical form
 
 extension WorkloadConfiguration {
-    static func item(of targets: [ServicePort: UInt16]) -> CBOR {
+    static func encodePortMap(_ targets: [ServicePort: UInt16]) -> CBOR {
         .array(
             targets.sorted { $0.key < $1.key }.map { port, target in
                 .array([
@@ -145,7 +146,7 @@ extension WorkloadConfiguration {
             })
     }
 
-    static func targets(_ items: [CBOR]) throws(CBORError) -> [ServicePort: UInt16] {
+    static func decodePortMap(_ items: [CBOR]) throws(CBORError) -> [ServicePort: UInt16] {
         var found: [ServicePort: UInt16] = [:]
         var last: ServicePort?
         for item in items {

@@ -1,20 +1,20 @@
 /// Suggests the intended word for a misspelt one.
 package enum SpellingSuggestion {
     /// Returns the known word that is closest to `word`, or nil if none is close enough.
-    package static func nearest(to word: String, among known: [String]) -> String? {
+    package static func closestMatch(to word: String, in known: [String]) -> String? {
         let word = Array(word.prefix(64).lowercased())
-        let best = known.map { (name: $0, distance: distance(word, Array($0))) }
+        let best = known.map { (name: $0, distance: editDistance(word, Array($0))) }
             .min { $0.distance < $1.distance }
         guard let best, best.distance <= max(1, best.name.count / 3) else { return nil }
         return best.name
     }
 
-    package static func distance(_ left: String, _ right: String) -> Int {
-        distance(Array(left.prefix(64)), Array(right))
+    package static func editDistance(_ left: String, _ right: String) -> Int {
+        editDistance(Array(left.prefix(64)), Array(right))
     }
 
     /// Returns the edit distance, counting insertions, deletions, substitutions and adjacent transpositions (optimal string alignment).
-    private static func distance(_ left: [Character], _ right: [Character]) -> Int {
+    private static func editDistance(_ left: [Character], _ right: [Character]) -> Int {
         var rows = [Array(0...right.count)]
         for (i, a) in left.enumerated() {
             var row = [i + 1]

@@ -34,9 +34,10 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
             throw ConfigurationError("otlp \"\(text)\" is not a valid collector URL", fix: fix)
         }
         let isBare = authority.hasSuffix("]") || !authority.utf8.contains(UInt8(ascii: ":"))
-        let (host, port) = try ConfigurationGrammar.hostAndPort(
+        let (host, port) = try ConfigurationGrammar.parseHostAndPort(
             isBare ? authority + ":\(TelemetryEndpoint.standardPort)" : authority, fix: fix)
-        guard NetworkLiteral.isAddress(host) || NetworkLiteral.isHostName(host.lowercased()) else {
+        guard NetworkAddressSyntax.isAddress(host) || NetworkAddressSyntax.isHostName(host.lowercased())
+        else {
             throw ConfigurationError("\"\(host)\" is not a host name or address", fix: fix)
         }
         self.host = host.lowercased()
@@ -49,11 +50,13 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses a collector's URL. Returns nil for `none`.
-    package static func telemetry(_ text: String) throws(ConfigurationError) -> TelemetryEndpoint? {
+    package static func parseTelemetryEndpoint(_ text: String) throws(ConfigurationError)
+        -> TelemetryEndpoint?
+    {
         text.lowercased() == "none" ? nil : try TelemetryEndpoint(parsing: text)
     }
 
-    package static func recordKeeping(
+    package static func parseRecordRequirement(
         _ text: String
     ) throws(ConfigurationError) -> WorkloadConfiguration.RecordRequirement {
         try parseKeyword(text, of: "records", fix: "use optional or required")

@@ -11,16 +11,16 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
 
     /// Parses the version in a DNS name. Returns nil if its label would be empty or too long.
     package init?(_ text: String) {
-        guard let label = VersionPrefix.label(of: text),
-            label.utf8.count + MeshNames.versionMark.utf8.count <= Limits.nameBytesMaximum
+        guard let label = VersionPrefix.dnsLabel(of: text),
+            label.utf8.count + MeshDNSNames.versionMark.utf8.count <= Limits.nameBytesMaximum
         else { return nil }
         self.label = label
     }
 
     /// Parses a version of any length from a certificate or a rule. If it yields no label, the text is used unchanged.
-    package init(stated text: String) { label = VersionPrefix.label(of: text) ?? text }
+    package init(stated text: String) { label = VersionPrefix.dnsLabel(of: text) ?? text }
 
-    private static func label(of text: String) -> String? {
+    private static func dnsLabel(of text: String) -> String? {
         var bytes: [UInt8] = []
         for byte in text.utf8 {
             switch byte {

@@ -63,7 +63,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         case required
     }
 
-    package struct Accept: Hashable, Sendable {
+    package struct AcceptRule: Hashable, Sendable {
         package var from: IdentityPattern
         /// The ports that the caller may connect to; empty for all ports in `serves`.
         package var ports: [UInt16]
@@ -76,7 +76,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         }
     }
 
-    package struct Call: Hashable, Sendable {
+    package struct CallRule: Hashable, Sendable {
         package var target: WorkloadName
         /// The callee's port; nil for any port that the callee permits. If a port is given, the sidecar listens on it from the
         /// start, and connections wait until the callee is available.
@@ -104,11 +104,11 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var httpPorts: [ServicePort: HTTPProtocol] = [:]
     /// The HTTP ports that have `balance: connection`.
     package var portsBalancedByConnection: Set<ServicePort> = []
-    package var accepts: [Accept]
-    package var calls: [Call]
+    package var accepts: [AcceptRule]
+    package var calls: [CallRule]
     package var egress: [Egress]
     /// The host ports that are forwarded to the workload.
-    package var publish: [Publication] = []
+    package var publish: [PortPublication] = []
     /// The pub/sub channels that this workload publishes to other workloads, and those that it subscribes to from them.
     package var publishes: [ChannelRule] = []
     package var subscribes: [ChannelRule] = []
@@ -117,7 +117,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var consistency: Consistency
     /// Whether the program has a state store at `state.mesh`. A workload with channels always has one, which is `eventual` by default.
     package var hasState: Bool { consistency != .none || hasChannels }
-    package var state: State
+    package var state: StateStoreSettings
     /// The host's Unix sockets that are exposed to the program, although they are hidden by default.
     package var sockets: [String]
     /// The names of the directories that the launcher creates in the host's /run.
@@ -138,7 +138,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var needs: [StartDependency] = []
     @Boxed package var schedule = Schedule()
     /// The readiness check that must pass before callers can reach the workload; nil to be reachable as soon as it listens.
-    @Boxed package var readiness: Readiness?
+    @Boxed package var readiness: ReadinessSource?
     /// The workload's image, and the settings that its program starts with.
     @Boxed package var image = ImageSettings()
     /// Whether an image's program runs under an init process, rather than as process 1; nil if the config doesn't specify it.
@@ -156,8 +156,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var metricsPort: UInt16?
 
     /// The settings of the workload's state store, if it has one.
-    package struct State: Hashable, Sendable {
-        package enum Fsync: String, Hashable, Sendable, CaseIterable {
+    package struct StateStoreSettings: Hashable, Sendable {
+        package enum DiskFlushPolicy: String, Hashable, Sendable, CaseIterable {
             /// A command is answered only after its changes are on disk.
             case always
             /// A change is flushed to disk a tenth of a second later.
@@ -171,12 +171,12 @@ package struct WorkloadConfiguration: Hashable, Sendable {
             case allow, warn, deny
         }
 
-        package var fsync = Fsync.interval
+        package var fsync = DiskFlushPolicy.interval
         package var conditional = ConditionalCommandPolicy.allow
         /// The memory limit for keys and values, in bytes. Writes beyond it are rejected.
         package var memory: UInt64 = 256 << 20
         /// The number of replicas that vote on each change, with `strong` consistency.
-        package var replicas: UInt64 = State.replicasUsual
+        package var replicas: UInt64 = StateStoreSettings.replicasUsual
 
         package static let replicasUsual: UInt64 = 3
 
@@ -195,7 +195,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         egress = []
         datapath = .auto
         consistency = .none
-        state = State()
+        state = StateStoreSettings()
         sockets = []
         listen = []
         advertise = []
@@ -207,7 +207,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 // MARK: - Canonical form
 
 extension WorkloadConfiguration {
-    private enum Key {
+    private enum FieldKey {
         static let schema: UInt64 = 0
         static let namespace: UInt64 = 1
         static let name: UInt64 = 2
@@ -260,57 +260,57 @@ extension WorkloadConfiguration {
     /// Returns the canonical encoding, whose hash identifies the configuration.
     package func encoded() -> [UInt8] {
         var fields = CBORFields()
-        fields[Key.schema] = .unsigned(WorkloadConfiguration.schema)
-        fields[Key.namespace] = .text(workload.namespace)
-        fields[Key.name] = .text(workload.name)
-        fields[Key.isNamed] = .bool(isNamed)
-        fields[Key.version] = .text(version)
-        fields[Key.command] = .texts(command)
-        fields[Key.user] = .text(user.spelling)
-        fields[Key.serves] = .array(serves.map(encodedServedPort))
-        fields[Key.accepts] = .array(accepts.map(\.encodedEntry))
-        fields[Key.calls] = .array(
+        fields[FieldKey.schema] = .unsigned(WorkloadConfiguration.schema)
+        fields[FieldKey.namespace] = .text(workload.namespace)
+        fields[FieldKey.name] = .text(workload.name)
+        fields[FieldKey.isNamed] = .bool(isNamed)
+        fields[FieldKey.version] = .text(version)
+        fields[FieldKey.command] = .texts(command)
+        fields[FieldKey.user] = .text(user.spelling)
+        fields[FieldKey.serves] = .array(serves.map(encodedServedPort))
+        fields[FieldKey.accepts] = .array(accepts.map(\.encodedEntry))
+        fields[FieldKey.calls] = .array(
             calls.map {
                 .array([
                     .text($0.target.description), $0.port.map { .unsigned(UInt64($0)) } ?? .null,
                 ])
             })
-        let lines = Egress.items(egress)
-        fields[Key.egress] = lines.pairs
-        fields[Key.egressRanges] = lines.others
-        fields[Key.datapath] = .text(datapath.rawValue)
-        fields[Key.consistency] = .text(consistency.rawValue)
-        fields[Key.sockets] = .texts(sockets)
-        fields[Key.listen] = .texts(listen)
-        fields[Key.advertise] = .texts(advertise)
-        if records != .optional { fields[Key.records] = .text(records.rawValue) }
-        if recordBound != RecordRetention() { fields[Key.recordBound] = recordBound.item }
-        fields[Key.telemetry] = telemetry.map { .text($0.description) }
-        if state != State() {
-            fields[Key.state] = state.item
+        let lines = Egress.encodeEntries(egress)
+        fields[FieldKey.egress] = lines.pairs
+        fields[FieldKey.egressRanges] = lines.others
+        fields[FieldKey.datapath] = .text(datapath.rawValue)
+        fields[FieldKey.consistency] = .text(consistency.rawValue)
+        fields[FieldKey.sockets] = .texts(sockets)
+        fields[FieldKey.listen] = .texts(listen)
+        fields[FieldKey.advertise] = .texts(advertise)
+        if records != .optional { fields[FieldKey.records] = .text(records.rawValue) }
+        if recordBound != RecordRetention() { fields[FieldKey.recordBound] = recordBound.item }
+        fields[FieldKey.telemetry] = telemetry.map { .text($0.description) }
+        if state != StateStoreSettings() {
+            fields[FieldKey.state] = state.item
         }
-        if !publish.isEmpty { fields[Key.publish] = .array(publish.map(\.item)) }
-        fields[Key.log] = log.map(\.item)
-        fields[Key.health] = health.map(\.item)
-        if !programs.isEmpty { fields[Key.programs] = .array(programs.map(\.item)) }
-        if ends != "all" { fields[Key.ends] = .text(ends) }
-        if restart != .always { fields[Key.restart] = .text(restart.rawValue) }
-        if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
-        if image != ImageSettings() { fields[Key.image] = image.item }
-        if !runDirectories.isEmpty { fields[Key.runDirectories] = .texts(runDirectories) }
-        if isBeside { fields[Key.isBeside] = .bool(true) }
-        fields[Key.metricsPort] = metricsPort.map { .unsigned(UInt64($0)) }
-        fields[Key.hasInit] = hasInit.map { .bool($0) }
-        fields[Key.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
-        if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
-        if placement != PlacementSettings() { fields[Key.placement] = placement.item }
-        if limits.isSet { fields[Key.limits] = limits.item }
-        if !targets.isEmpty { fields[Key.targets] = WorkloadConfiguration.item(of: targets) }
-        fields[Key.network] = network.item
-        if schedule != Schedule() { fields[Key.schedule] = schedule.item }
-        fields[Key.readiness] = readiness.map(\.item)
-        if !publishes.isEmpty { fields[Key.publishes] = .texts(publishes.map(\.spelling)) }
-        if !subscribes.isEmpty { fields[Key.subscribes] = .texts(subscribes.map(\.spelling)) }
+        if !publish.isEmpty { fields[FieldKey.publish] = .array(publish.map(\.item)) }
+        fields[FieldKey.log] = log.map(\.item)
+        fields[FieldKey.health] = health.map(\.item)
+        if !programs.isEmpty { fields[FieldKey.programs] = .array(programs.map(\.item)) }
+        if ends != "all" { fields[FieldKey.ends] = .text(ends) }
+        if restart != .always { fields[FieldKey.restart] = .text(restart.rawValue) }
+        if !needs.isEmpty { fields[FieldKey.needs] = .array(needs.map(\.item)) }
+        if image != ImageSettings() { fields[FieldKey.image] = image.item }
+        if !runDirectories.isEmpty { fields[FieldKey.runDirectories] = .texts(runDirectories) }
+        if isBeside { fields[FieldKey.isBeside] = .bool(true) }
+        fields[FieldKey.metricsPort] = metricsPort.map { .unsigned(UInt64($0)) }
+        fields[FieldKey.hasInit] = hasInit.map { .bool($0) }
+        fields[FieldKey.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
+        if !names.isEmpty { fields[FieldKey.names] = .texts(names.map(\.spelling)) }
+        if placement != PlacementSettings() { fields[FieldKey.placement] = placement.item }
+        if limits.isSet { fields[FieldKey.limits] = limits.item }
+        if !targets.isEmpty { fields[FieldKey.targets] = WorkloadConfiguration.encodePortMap(targets) }
+        fields[FieldKey.network] = network.item
+        if schedule != Schedule() { fields[FieldKey.schedule] = schedule.item }
+        fields[FieldKey.readiness] = readiness.map(\.item)
+        if !publishes.isEmpty { fields[FieldKey.publishes] = .texts(publishes.map(\.spelling)) }
+        if !subscribes.isEmpty { fields[FieldKey.subscribes] = .texts(subscribes.map(\.spelling)) }
         return fields.item.encoded()
     }
 
@@ -322,92 +322,95 @@ extension WorkloadConfiguration {
     /// Decodes the canonical form. If `withPeers` is false, `accepts` and `calls` are left empty.
     init(canonical bytes: [UInt8], withPeers: Bool) throws(CBORError) {
         let fields = try CBORFields(try CBOR(canonical: bytes), of: "workload configuration")
-        guard try fields.unsigned(Key.schema, "mesh") == WorkloadConfiguration.schema else {
+        guard try fields.unsigned(FieldKey.schema, "mesh") == WorkloadConfiguration.schema else {
             throw .unexpected(field: "mesh")
         }
         self.init(
-            workload: try WorkloadConfiguration.name(
-                namespace: try fields.text(Key.namespace, "namespace"),
-                name: try fields.text(Key.name, "workload")))
-        isNamed = try fields.bool(Key.isNamed, "isNamed")
-        version = try fields.text(Key.version, "version")
-        command = try fields.texts(Key.command, "command")
-        user = User(spelling: try fields.text(Key.user, "user"))
-        for item in try fields.array(Key.serves, "serves") { try addServedPort(row: item) }
-        for item in try fields.array(Key.accepts, "accepts") where withPeers {
-            accepts.append(try Accept(row: item))
+            workload: try WorkloadConfiguration.decodeWorkloadName(
+                namespace: try fields.text(FieldKey.namespace, "namespace"),
+                name: try fields.text(FieldKey.name, "workload")))
+        isNamed = try fields.bool(FieldKey.isNamed, "isNamed")
+        version = try fields.text(FieldKey.version, "version")
+        command = try fields.texts(FieldKey.command, "command")
+        user = User(spelling: try fields.text(FieldKey.user, "user"))
+        for item in try fields.array(FieldKey.serves, "serves") { try decodeAndAddServedPort(item) }
+        for item in try fields.array(FieldKey.accepts, "accepts") where withPeers {
+            accepts.append(try AcceptRule(row: item))
         }
-        for item in try fields.array(Key.calls, "calls") where withPeers {
+        for item in try fields.array(FieldKey.calls, "calls") where withPeers {
             let row = try CBORFields(array: item, of: "calls", count: 2)
             let names = try row.text(0).split(separator: "/").map(String.init)
             try row.require(names.count == 2)
-            let target = try WorkloadConfiguration.name(namespace: names[0], name: names[1])
-            calls.append(Call(target: target, port: row[1] == .null ? nil : try row.port(1)))
+            let target = try WorkloadConfiguration.decodeWorkloadName(namespace: names[0], name: names[1])
+            calls.append(CallRule(target: target, port: row[1] == .null ? nil : try row.port(1)))
         }
-        egress = try fields.array(Key.egress, "egress").map(Egress.init(pair:))
-        datapath = try fields.enumCase(Key.datapath, "datapath")
-        consistency = try fields.enumCase(Key.consistency, "consistency")
-        sockets = try fields.texts(Key.sockets, "sockets")
-        listen = try fields.texts(Key.listen, "listen")
-        advertise = try fields.texts(Key.advertise, "advertise")
-        try readNewerFields(fields)
+        egress = try fields.array(FieldKey.egress, "egress").map(Egress.init(pair:))
+        datapath = try fields.enumCase(FieldKey.datapath, "datapath")
+        consistency = try fields.enumCase(FieldKey.consistency, "consistency")
+        sockets = try fields.texts(FieldKey.sockets, "sockets")
+        listen = try fields.texts(FieldKey.listen, "listen")
+        advertise = try fields.texts(FieldKey.advertise, "advertise")
+        try decodeOptionalFields(fields)
     }
 
     /// Decodes the keys that are absent from the canonical forms of earlier versions.
-    private mutating func readNewerFields(_ fields: CBORFields) throws(CBORError) {
-        if fields.has(Key.records) {
-            records = try fields.enumCase(Key.records, "records")
+    private mutating func decodeOptionalFields(_ fields: CBORFields) throws(CBORError) {
+        if fields.has(FieldKey.records) {
+            records = try fields.enumCase(FieldKey.records, "records")
             try fields.require(records != .optional, "records")
         }
-        if fields.has(Key.telemetry) {
-            let text = try fields.text(Key.telemetry, "otlp")
+        if fields.has(FieldKey.telemetry) {
+            let text = try fields.text(FieldKey.telemetry, "otlp")
             guard let endpoint = try? TelemetryEndpoint(parsing: text), endpoint.description == text else {
                 throw .unexpected(field: "otlp")
             }
             telemetry = endpoint
         }
-        if let item = fields[Key.state] { state = try State(item) }
-        network = try NetworkSettings(fields[Key.network])
-        try Egress.insert(fields.optionalArray(Key.egressRanges, "egress"), into: &egress)
-        publish = try fields.optionalArray(Key.publish, "publish").map(Publication.init)
-        if let item = fields[Key.recordBound] { recordBound = try RecordRetention(item) }
-        if let item = fields[Key.log] { log = try OutputRetention(item) }
-        if let item = fields[Key.health] { health = try HealthCheck(item) }
-        if fields.has(Key.restart) {
-            restart = try fields.enumCase(Key.restart, "restart")
+        if let item = fields[FieldKey.state] { state = try StateStoreSettings(item) }
+        network = try NetworkSettings(fields[FieldKey.network])
+        try Egress.insertDecodedEntries(fields.optionalArray(FieldKey.egressRanges, "egress"), into: &egress)
+        publish = try fields.optionalArray(FieldKey.publish, "publish").map(PortPublication.init)
+        if let item = fields[FieldKey.recordBound] { recordBound = try RecordRetention(item) }
+        if let item = fields[FieldKey.log] { log = try OutputRetention(item) }
+        if let item = fields[FieldKey.health] { health = try HealthCheck(item) }
+        if fields.has(FieldKey.restart) {
+            restart = try fields.enumCase(FieldKey.restart, "restart")
             try fields.require(restart != .always, "restart")
         }
-        programs = try fields.optionalArray(Key.programs, "programs").map(WorkloadProgram.init)
-        if fields.has(Key.ends) { ends = try fields.text(Key.ends, "ends") }
-        needs = try fields.optionalArray(Key.needs, "needs").map(StartDependency.init)
-        if let item = fields[Key.image] { image = try ImageSettings(item) }
-        if fields.has(Key.runDirectories) {
-            runDirectories = try fields.texts(Key.runDirectories, "run-directories")
+        programs = try fields.optionalArray(FieldKey.programs, "programs").map(WorkloadProgram.init)
+        if fields.has(FieldKey.ends) { ends = try fields.text(FieldKey.ends, "ends") }
+        needs = try fields.optionalArray(FieldKey.needs, "needs").map(StartDependency.init)
+        if let item = fields[FieldKey.image] { image = try ImageSettings(item) }
+        if fields.has(FieldKey.runDirectories) {
+            runDirectories = try fields.texts(FieldKey.runDirectories, "run-directories")
             try fields.require(
-                runDirectories.allSatisfy { (try? ConfigurationGrammar.runDirectory($0)) == $0 },
+                runDirectories.allSatisfy { (try? ConfigurationGrammar.parseRunDirectory($0)) == $0 },
                 "run-directories")
         }
-        isBeside = fields.isTrue(Key.isBeside)
-        if fields.has(Key.metricsPort) { metricsPort = try fields.port(Key.metricsPort, "metrics port") }
-        if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
-        if fields.has(Key.hasInstanceAddresses) {
-            hasInstanceAddresses = try fields.bool(Key.hasInstanceAddresses, "instance-addresses")
+        isBeside = fields.isTrue(FieldKey.isBeside)
+        if fields.has(FieldKey.metricsPort) {
+            metricsPort = try fields.port(FieldKey.metricsPort, "metrics port")
         }
-        if fields.has(Key.names) {
-            names = try fields.texts(Key.names, "names") {
-                try ConfigurationGrammar.nameAlias($0, namespace: workload.namespace)
+        if fields.has(FieldKey.hasInit) { hasInit = try fields.bool(FieldKey.hasInit, "init") }
+        if fields.has(FieldKey.hasInstanceAddresses) {
+            hasInstanceAddresses = try fields.bool(FieldKey.hasInstanceAddresses, "instance-addresses")
+        }
+        if fields.has(FieldKey.names) {
+            names = try fields.texts(FieldKey.names, "names") {
+                try ConfigurationGrammar.parseNameAlias($0, namespace: workload.namespace)
             }
         }
-        if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
-        if let item = fields[Key.limits] { limits = try ResourceLimits(item) }
-        if let item = fields[Key.schedule] { schedule = try Schedule(item) }
-        if let item = fields[Key.readiness] { readiness = try Readiness(item) }
-        publishes = try channels(fields, Key.publishes, "publishes")
-        subscribes = try channels(fields, Key.subscribes, "subscribes")
-        targets = try WorkloadConfiguration.targets(fields.optionalArray(Key.targets, "serves"))
+        if let item = fields[FieldKey.placement] { placement = try PlacementSettings(item) }
+        if let item = fields[FieldKey.limits] { limits = try ResourceLimits(item) }
+        if let item = fields[FieldKey.schedule] { schedule = try Schedule(item) }
+        if let item = fields[FieldKey.readiness] { readiness = try ReadinessSource(item) }
+        publishes = try decodeChannelRules(fields, FieldKey.publishes, "publishes")
+        subscribes = try decodeChannelRules(fields, FieldKey.subscribes, "subscribes")
+        targets = try WorkloadConfiguration.decodePortMap(fields.optionalArray(FieldKey.targets, "serves"))
     }
 
-    private static func name(namespace: String, name: String) throws(CBORError) -> WorkloadName {
+    private static func decodeWorkloadName(namespace: String, name: String) throws(CBORError) -> WorkloadName
+    {
         guard let workload = try? WorkloadName(namespace: namespace, name: name) else {
             throw .unexpected(field: "workload")
         }
@@ -415,7 +418,7 @@ extension WorkloadConfiguration {
     }
 }
 
-extension WorkloadConfiguration.State {
+extension WorkloadConfiguration.StateStoreSettings {
     fileprivate var item: CBOR {
         var parts: [CBOR] = [.text(fsync.rawValue), .text(conditional.rawValue), .unsigned(memory)]
         if replicas != Self.replicasUsual { parts.append(.unsigned(replicas)) }

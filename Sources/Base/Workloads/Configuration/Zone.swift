@@ -14,8 +14,9 @@ package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
     package init?(_ text: String) {
         let bytes = Array(text.lowercased().utf8)
         guard (1...Limits.zoneBytesMaximum).contains(bytes.count), let first = bytes.first,
-            let last = bytes.last, NetworkLiteral.isAlphanumeric(first), NetworkLiteral.isAlphanumeric(last),
-            bytes.allSatisfy({ NetworkLiteral.isAlphanumeric($0) || "-_.".utf8.contains($0) })
+            let last = bytes.last, NetworkAddressSyntax.isAlphanumeric(first),
+            NetworkAddressSyntax.isAlphanumeric(last),
+            bytes.allSatisfy({ NetworkAddressSyntax.isAlphanumeric($0) || "-_.".utf8.contains($0) })
         else { return nil }
         name = String(decoding: bytes, as: UTF8.self)
     }

@@ -16,18 +16,18 @@ package struct ImageName: Hashable, Sendable {
         for scheme in ["docker://", "docker-daemon:"] where text.hasPrefix(scheme) {
             text = String(text.dropFirst(scheme.count))
         }
-        func refusal(
+        func invalidNameError(
             _ what: String, _ fix: String = "use a name such as nginx:1.27 or registry.example/shop/web:2"
         )
             -> ConfigurationError
         { ConfigurationError("\"\(written)\" is not a valid image name: \(what)", fix: fix) }
-        guard !text.isEmpty else { throw refusal("it is empty") }
-        guard !text.includes("://") else { throw refusal("it is a URL") }
+        guard !text.isEmpty else { throw invalidNameError("it is empty") }
+        guard !text.includes("://") else { throw invalidNameError("it is a URL") }
         var digest: String?
         if let at = text.firstIndex(of: "@") {
             let value = String(text[text.index(after: at)...])
             guard ImageName.isDigest(value) else {
-                throw refusal("invalid digest \(value)", "write @sha256: followed by 64 hex digits")
+                throw invalidNameError("invalid digest \(value)", "write @sha256: followed by 64 hex digits")
             }
             digest = value
             text = String(text[..<at])
@@ -36,15 +36,15 @@ package struct ImageName: Hashable, Sendable {
         let lastPart = text.lastIndex(of: "/").map { text.index(after: $0) } ?? text.startIndex
         if let colon = text[lastPart...].firstIndex(of: ":") {
             let value = String(text[text.index(after: colon)...])
-            guard ImageName.isTag(value) else { throw refusal("invalid tag \"\(value)\"") }
+            guard ImageName.isTag(value) else { throw invalidNameError("invalid tag \"\(value)\"") }
             tag = value
             text = String(text[..<colon])
         }
         var parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         var registry = ImageName.usualRegistry
-        if parts.count > 1, ImageName.isRegistry(parts[0]) {
+        if parts.count > 1, ImageName.looksLikeRegistryHost(parts[0]) {
             registry = parts.removeFirst().lowercased()
-            guard ImageName.isHost(registry) else { throw refusal("invalid registry \(registry)") }
+            guard ImageName.isHost(registry) else { throw invalidNameError("invalid registry \(registry)") }
             if registry == "index.docker.io" { registry = ImageName.usualRegistry }
         }
         if registry == ImageName.usualRegistry, parts.count == 1 { parts.insert("library", at: 0) }
@@ -52,16 +52,16 @@ package struct ImageName: Hashable, Sendable {
             let lowered = written.lowercased()
             guard lowered == written || parts.contains(where: { !ImageName.isPathComponent($0.lowercased()) })
             else {
-                throw refusal("it has capital letters", "write \(lowered)")
+                throw invalidNameError("it has capital letters", "write \(lowered)")
             }
-            throw refusal("path components may contain only a-z, 0-9 and single . _ -")
+            throw invalidNameError("path components may contain only a-z, 0-9 and single . _ -")
         }
         self.registry = registry
         repository = parts.joined(separator: "/")
         self.digest = digest
         self.tag = tag ?? (digest == nil ? "latest" : nil)
         guard fullName.utf8.count <= Limits.imageNameBytesMaximum else {
-            throw refusal("the full name is longer than \(Limits.imageNameBytesMaximum) bytes")
+            throw invalidNameError("the full name is longer than \(Limits.imageNameBytesMaximum) bytes")
         }
     }
 
@@ -86,7 +86,7 @@ package struct ImageName: Hashable, Sendable {
             return String(fullName.dropFirst(usual.count + "library/".count))
         }
         // Keep the registry if the name's first part would otherwise be parsed as a different registry.
-        return ImageName.isRegistry(parts[0]) ? fullName : String(fullName.dropFirst(usual.count))
+        return ImageName.looksLikeRegistryHost(parts[0]) ? fullName : String(fullName.dropFirst(usual.count))
     }
 
     /// The repository's last path component, such as `nginx` for `docker.io/library/nginx:1.27`.
@@ -102,7 +102,7 @@ package struct ImageName: Hashable, Sendable {
 
     // MARK: Grammar
 
-    private static func isRegistry(_ part: String) -> Bool {
+    private static func looksLikeRegistryHost(_ part: String) -> Bool {
         part == "localhost" || part.contains(".") || part.contains(":")
     }
 
@@ -110,26 +110,27 @@ package struct ImageName: Hashable, Sendable {
     private static func isHost(_ text: String) -> Bool {
         var host = text
         if let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") {
-            guard (try? ConfigurationGrammar.port(String(text[text.index(after: colon)...]))) != nil else {
+            guard (try? ConfigurationGrammar.parsePort(String(text[text.index(after: colon)...]))) != nil
+            else {
                 return false
             }
             host = String(text[..<colon])
         }
         if host.hasPrefix("["), host.hasSuffix("]") {
-            return NetworkLiteral.isIPv6(String(host.dropFirst().dropLast()))
+            return NetworkAddressSyntax.isIPv6(String(host.dropFirst().dropLast()))
         }
         return host.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { label in
             let bytes = Array(label.utf8)
             return !bytes.isEmpty && bytes[0] != UInt8(ascii: "-")
                 && bytes[bytes.count - 1] != UInt8(ascii: "-")
-                && bytes.allSatisfy { NetworkLiteral.isAlphanumeric($0) || $0 == UInt8(ascii: "-") }
+                && bytes.allSatisfy { NetworkAddressSyntax.isAlphanumeric($0) || $0 == UInt8(ascii: "-") }
         }
     }
 
     private static func isTag(_ text: String) -> Bool {
         let bytes = Array(text.utf8)
         return (1...128).contains(bytes.count) && ![UInt8(ascii: "."), UInt8(ascii: "-")].contains(bytes[0])
-            && bytes.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "_.-".utf8.contains($0) }
+            && bytes.allSatisfy { NetworkAddressSyntax.isAlphanumeric($0) || "_.-".utf8.contains($0) }
     }
 
     package static func isDigest(_ text: String) -> Bool {

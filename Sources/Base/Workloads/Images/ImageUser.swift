@@ -19,7 +19,7 @@ package struct ImageUser: Hashable, Sendable {
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(
             String.init)
         let wanted = parts[0].isEmpty ? "0" : parts[0]
-        let users = ImageUser.entries(passwd, fields: 6)
+        let users = ImageUser.parseAccountFile(passwd, minimumFields: 6)
         let number = UInt32(wanted)
         // Look up the text as a user name first, even if it consists of digits, and then as a user id.
         let known =
@@ -32,7 +32,7 @@ package struct ImageUser: Hashable, Sendable {
         self.userID = userID
         home = known.map { $0[5] } ?? ""
         if home.isEmpty { home = "/" }
-        let lines = ImageUser.entries(group, fields: 4)
+        let lines = ImageUser.parseAccountFile(group, minimumFields: 4)
         if parts.count == 2, !parts[1].isEmpty {
             let named = lines.first { $0[0] == parts[1] }.flatMap { UInt32($0[2]) }
             guard let id = named ?? UInt32(parts[1]) else {
@@ -53,7 +53,7 @@ package struct ImageUser: Hashable, Sendable {
     }
 
     /// Splits a passwd or group file into lines of colon-separated fields, skipping comments and lines with fewer than `fields` fields.
-    private static func entries(_ file: [UInt8], fields: Int) -> [[String]] {
+    private static func parseAccountFile(_ file: [UInt8], minimumFields fields: Int) -> [[String]] {
         file.split(separator: UInt8(ascii: "\n")).compactMap { line in
             guard line.first != UInt8(ascii: "#") else { return nil }
             let parts = line.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)

@@ -5,7 +5,7 @@
 //               /trees/H      the unpacked files, shared by all users of the image; H.one if single-owner; see `TreeLinks`
 //               /names/N      a StoredImage, by the hash of its name
 //               /pinned/N     a StoredImage that orders pin by digest, while its name refers to another image;
-//                             or this host's image of the same version, if that has another digest (`ImageOrigin`)
+//                             or this host's image of the same version, if that has another digest (`MultiPlatformImageInfo`)
 //               /access       the logins and the proxy for `update:`; see `RegistryAccess`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       incomplete transfers
@@ -34,23 +34,25 @@ extension MeshPaths {
     package var incomingImagesDirectory: String { imagesDirectory + "/coming" }
     package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 
-    package func imageFile(_ name: ImageName) -> String {
+    package func imageMetadataFile(_ name: ImageName) -> String {
         "\(imageNamesDirectory)/\(SHA256.hash(Array(name.fullName.utf8)).hex)"
     }
 
-    package func imageFile(_ name: ImageName, pinned digest: String) -> String {
+    package func imageMetadataFile(_ name: ImageName, pinned digest: String) -> String {
         "\(pinnedImagesDirectory)/\(SHA256.hash(Array("\(name.fullName) \(digest)".utf8)).hex)"
     }
 
     /// Returns the file that records why the last check for a newer image failed. It exists only after a failure.
-    package func updateFailureFile(_ workload: WorkloadName) -> String {
+    package func imageUpdateFailureFile(_ workload: WorkloadName) -> String {
         "\(imageUpdatesDirectory)/\(workload.namespace).\(workload.name).failure"
     }
 
-    package func imageTree(_ image: StoredImage) -> String { "\(imageTreesDirectory)/\(image.treeName)" }
+    package func unpackedImageDirectory(_ image: StoredImage) -> String {
+        "\(imageTreesDirectory)/\(image.treeName)"
+    }
 
     /// Returns the directory of a managed workload's changes to its image's files, with one subdirectory per instance: `0`, `1`, …
-    package func managedChangesDirectory(_ workload: WorkloadName) -> String {
+    package func managedImageChangesDirectory(_ workload: WorkloadName) -> String {
         "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }
 
@@ -66,11 +68,12 @@ extension MeshPaths {
 
     /// Returns the marker file that makes the workload's first instance wait for this host's reboot instead of moving.
     package func localDataMarkerFile(of workload: WorkloadName) -> String {
-        managedChangesDirectory(workload) + "/0/has-data"
+        managedImageChangesDirectory(workload) + "/0/has-data"
     }
 
     /// Returns the directory of a volume that the image declares, inside an instance's directory of changes.
-    package static func imageVolume(at target: String, in changes: String) -> String {
+    package static func imageVolumeDirectory(for target: String, inChangesDirectory changes: String) -> String
+    {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
     }
 
@@ -108,13 +111,13 @@ extension MeshPaths {
     package var machineIDFile: String { state + "/machine" }
 
     /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
-    package func pauseMarkerFile(of launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
+    package func pauseMarkerFile(ofLauncher launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
     /// Returns the marker file that exists while a volume's directory holds a frozen copy of its files, which an earlier release
     /// embedded in an order (see `GeneratedVolume`).
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
-    package func frozenMarkerFile(of volume: String) -> String {
+    package func generatedVolumeMarkerFile(of volume: String) -> String {
         "\(volumeRecordsDirectory)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
     }
 

@@ -29,7 +29,7 @@ package struct StoredImage: Hashable, Sendable {
     package var arrived: UInt64 = 0
     /// Whether all files belong to the user who fetched the image, since that user has no subordinate ids.
     package var hasOneOwner = false
-    /// The digest of the image's registry index, and the index's platforms (see `ImageOrigin`). Both are empty if the image
+    /// The digest of the image's registry index, and the index's platforms (see `MultiPlatformImageInfo`). Both are empty if the image
     /// wasn't pulled from a registry, or was pulled by an earlier release.
     package var index = ""
     package var platforms: [String] = []
@@ -49,7 +49,7 @@ package struct StoredImage: Hashable, Sendable {
 // MARK: - Encoding
 
 extension StoredImage {
-    private enum Key {
+    private enum FieldKey {
         static let name: UInt64 = 2
         static let digest: UInt64 = 3
         static let entrypoint: UInt64 = 4
@@ -73,55 +73,57 @@ extension StoredImage {
 
     package func encoded() -> [UInt8] {
         var fields = VersionedFields()
-        fields.known[Key.name] = .text(name)
-        fields.known[Key.digest] = .text(digest)
-        fields.known[Key.entrypoint] = .texts(entrypoint)
-        fields.known[Key.command] = .texts(command)
-        fields.known[Key.environment] = .texts(environment)
-        fields.known[Key.user] = .text(user)
-        fields.known[Key.directory] = .text(directory)
-        fields.known[Key.volumes] = .texts(volumes)
-        fields.known[Key.ports] = .texts(ports)
-        fields.known[Key.stopSignal] = .text(stopSignal)
-        fields.known[Key.healthCheck] = healthCheck.map(\.item)
-        fields.known[Key.labels] = .texts(labels)
-        fields.known[Key.architecture] = .text(architecture)
-        fields.known[Key.bytes] = .unsigned(bytes)
-        fields.known[Key.arrived] = .unsigned(arrived)
-        fields.known[Key.hasOneOwner] = .bool(hasOneOwner)
+        fields.known[FieldKey.name] = .text(name)
+        fields.known[FieldKey.digest] = .text(digest)
+        fields.known[FieldKey.entrypoint] = .texts(entrypoint)
+        fields.known[FieldKey.command] = .texts(command)
+        fields.known[FieldKey.environment] = .texts(environment)
+        fields.known[FieldKey.user] = .text(user)
+        fields.known[FieldKey.directory] = .text(directory)
+        fields.known[FieldKey.volumes] = .texts(volumes)
+        fields.known[FieldKey.ports] = .texts(ports)
+        fields.known[FieldKey.stopSignal] = .text(stopSignal)
+        fields.known[FieldKey.healthCheck] = healthCheck.map(\.item)
+        fields.known[FieldKey.labels] = .texts(labels)
+        fields.known[FieldKey.architecture] = .text(architecture)
+        fields.known[FieldKey.bytes] = .unsigned(bytes)
+        fields.known[FieldKey.arrived] = .unsigned(arrived)
+        fields.known[FieldKey.hasOneOwner] = .bool(hasOneOwner)
         if !index.isEmpty {
-            fields.known[Key.index] = .text(index)
-            fields.known[Key.platforms] = .texts(platforms)
+            fields.known[FieldKey.index] = .text(index)
+            fields.known[FieldKey.platforms] = .texts(platforms)
         }
         return fields.encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
-            canonical: bytes, of: "image", keys: Key.name...Key.hasOneOwner,
-            later: [Key.index, Key.platforms]
+            canonical: bytes, of: "image", keys: FieldKey.name...FieldKey.hasOneOwner,
+            later: [FieldKey.index, FieldKey.platforms]
         ).known
         do throws(CBORError) {
-            self.init(name: try fields.text(Key.name, "name"), digest: try fields.text(Key.digest, "digest"))
+            self.init(
+                name: try fields.text(FieldKey.name, "name"),
+                digest: try fields.text(FieldKey.digest, "digest"))
             // Validate the digest, because it becomes the name of a directory.
             guard ImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
-            entrypoint = try fields.texts(Key.entrypoint, "entrypoint")
-            command = try fields.texts(Key.command, "command")
-            environment = try fields.texts(Key.environment, "environment")
-            user = try fields.text(Key.user, "user")
-            directory = try fields.text(Key.directory, "folder")
-            volumes = try fields.texts(Key.volumes, "volumes")
-            ports = try fields.texts(Key.ports, "ports")
-            stopSignal = try fields.text(Key.stopSignal, "stop signal")
-            if let item = fields[Key.healthCheck] { healthCheck = try HealthCheck(item) }
-            labels = try fields.texts(Key.labels, "labels")
-            architecture = try fields.text(Key.architecture, "architecture")
-            self.bytes = try fields.unsigned(Key.bytes, "bytes")
-            arrived = try fields.unsigned(Key.arrived, "arrived")
-            hasOneOwner = try fields.bool(Key.hasOneOwner, "owner")
-            if fields.has(Key.index) {
-                index = try fields.text(Key.index, "index")
-                platforms = try fields.texts(Key.platforms, "platforms")
+            entrypoint = try fields.texts(FieldKey.entrypoint, "entrypoint")
+            command = try fields.texts(FieldKey.command, "command")
+            environment = try fields.texts(FieldKey.environment, "environment")
+            user = try fields.text(FieldKey.user, "user")
+            directory = try fields.text(FieldKey.directory, "folder")
+            volumes = try fields.texts(FieldKey.volumes, "volumes")
+            ports = try fields.texts(FieldKey.ports, "ports")
+            stopSignal = try fields.text(FieldKey.stopSignal, "stop signal")
+            if let item = fields[FieldKey.healthCheck] { healthCheck = try HealthCheck(item) }
+            labels = try fields.texts(FieldKey.labels, "labels")
+            architecture = try fields.text(FieldKey.architecture, "architecture")
+            self.bytes = try fields.unsigned(FieldKey.bytes, "bytes")
+            arrived = try fields.unsigned(FieldKey.arrived, "arrived")
+            hasOneOwner = try fields.bool(FieldKey.hasOneOwner, "owner")
+            if fields.has(FieldKey.index) {
+                index = try fields.text(FieldKey.index, "index")
+                platforms = try fields.texts(FieldKey.platforms, "platforms")
                 guard ImageName.isDigest(index) else { throw .unexpected(field: "index") }
             }
             // Reject NUL bytes, which would truncate a C string.

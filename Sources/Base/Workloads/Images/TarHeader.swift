@@ -10,7 +10,7 @@ package struct TarHeader {
     package enum Kind { case file, hardLink, link, device, directory, pipe }
 
     /// The values with which extension headers override the next entry's header.
-    package struct Overrides {
+    package struct ExtensionOverrides {
         fileprivate var name: [UInt8]?
         fileprivate var target: [UInt8]?
         fileprivate var size: Int?
@@ -22,7 +22,7 @@ package struct TarHeader {
     package static let extensionBytesMaximum: Int = 1 << 20
     package static let end: [UInt8] = [UInt8](repeating: 0, count: 2 * blockBytes)
 
-    private enum Field {
+    private enum FieldRange {
         static let name: Range<Int> = 0..<100
         static let mode: Range<Int> = 100..<108
         static let owner: Range<Int> = 108..<116
@@ -52,16 +52,19 @@ package struct TarHeader {
     package init?(_ bytes: [UInt8]) throws(TarFormatError) {
         let block: [UInt8] = Array(bytes.prefix(TarHeader.blockBytes))
         guard block.contains(where: { $0 != 0 }) else { return nil }
-        guard try TarHeader.number(block[Field.checksum]) == TarHeader.checksum(of: block) else {
+        guard try TarHeader.parseNumericField(block[FieldRange.checksum]) == TarHeader.checksum(of: block)
+        else {
             throw TarHeader.damaged
         }
         func text(_ field: Range<Int>) -> [UInt8] { Array(block[field].prefix { $0 != 0 }) }
-        let prefix: [UInt8] = block[Field.magic].starts(with: "ustar\0".utf8) ? text(Field.prefix) : []
+        let prefix: [UInt8] =
+            block[FieldRange.magic].starts(with: "ustar\0".utf8) ? text(FieldRange.prefix) : []
         self.block = block
-        name = (prefix.isEmpty ? [] : prefix + "/".utf8) + text(Field.name)
-        target = text(Field.target)
+        name = (prefix.isEmpty ? [] : prefix + "/".utf8) + text(FieldRange.name)
+        target = text(FieldRange.target)
         (mode, size) = (
-            try TarHeader.number(block[Field.mode]) & 0o7777, try TarHeader.number(block[Field.size])
+            try TarHeader.parseNumericField(block[FieldRange.mode]) & 0o7777,
+            try TarHeader.parseNumericField(block[FieldRange.size])
         )
     }
 
@@ -70,35 +73,35 @@ package struct TarHeader {
     /// - Parameter type: the tar type flag, such as `0` for a regular file.
     package init(type: Unicode.Scalar, name: [UInt8], size: Int) {
         block = [UInt8](repeating: 0, count: TarHeader.blockBytes)
-        block[Field.type] = UInt8(ascii: type)
+        block[FieldRange.type] = UInt8(ascii: type)
         (self.name, self.size, target, mode) = (name, size, [], 0)
     }
 
     package var owner: UInt32 {
-        get { UInt32(clamping: self[Field.owner]) }
-        set { self[Field.owner] = Int(newValue) }
+        get { UInt32(clamping: self[FieldRange.owner]) }
+        set { self[FieldRange.owner] = Int(newValue) }
     }
 
     package var group: UInt32 {
-        get { UInt32(clamping: self[Field.group]) }
-        set { self[Field.group] = Int(newValue) }
+        get { UInt32(clamping: self[FieldRange.group]) }
+        set { self[FieldRange.group] = Int(newValue) }
     }
 
     /// The modification time, in seconds since 1970.
     package var modified: Int {
-        get { self[Field.modified] }
-        set { self[Field.modified] = max(0, newValue) }
+        get { self[FieldRange.modified] }
+        set { self[FieldRange.modified] = max(0, newValue) }
     }
 
     /// Sets the device's major and minor numbers from an `st_rdev` value.
     package mutating func setDevice(_ number: UInt64) {
-        self[Field.deviceMajor] = Int(number >> 8 & 0xFFF)
-        self[Field.deviceMinor] = Int(number & 0xFF | number >> 12 & 0xFFF00)
+        self[FieldRange.deviceMajor] = Int(number >> 8 & 0xFFF)
+        self[FieldRange.deviceMinor] = Int(number & 0xFF | number >> 12 & 0xFFF00)
     }
 
     /// Accesses a numeric field. A value that is too large for octal digits uses GNU's binary form.
     private subscript(field: Range<Int>) -> Int {
-        get { (try? TarHeader.number(block[field])) ?? 0 }
+        get { (try? TarHeader.parseNumericField(block[field])) ?? 0 }
         set {
             let places: [Int] = (0..<field.count - 1).reversed()
             let octal: [UInt8] = places.map { UInt8(ascii: "0") + UInt8(newValue >> (3 * $0) & 7) }
@@ -108,7 +111,7 @@ package struct TarHeader {
         }
     }
 
-    private var type: Unicode.Scalar { Unicode.Scalar(block[Field.type]) }
+    private var type: Unicode.Scalar { Unicode.Scalar(block[FieldRange.type]) }
 
     package var isExtension: Bool { "LKxg".unicodeScalars.contains(type) }
 
@@ -125,9 +128,11 @@ package struct TarHeader {
         }
     }
 
-    package static func padded(_ size: Int) -> Int { (size + blockBytes - 1) / blockBytes * blockBytes }
+    package static func sizeRoundedToBlocks(_ size: Int) -> Int {
+        (size + blockBytes - 1) / blockBytes * blockBytes
+    }
 
-    package mutating func apply(_ overrides: Overrides) {
+    package mutating func apply(_ overrides: ExtensionOverrides) {
         (name, target) = (overrides.name ?? name, overrides.target ?? target)
         size = kind == .file ? overrides.size ?? size : 0
     }
@@ -138,39 +143,39 @@ package struct TarHeader {
         for (type, text) in [(UInt8(ascii: "K"), target), (UInt8(ascii: "L"), name)] where text.count >= 100 {
             var long: TarHeader = self
             (long.name, long.target, long.size) = (Array("././@LongLink".utf8), [], text.count + 1)
-            long.block[Field.type] = type
+            long.block[FieldRange.type] = type
             bytes += long.encodedBlock() + text
-            bytes += [UInt8](repeating: 0, count: TarHeader.padded(long.size) - text.count)
+            bytes += [UInt8](repeating: 0, count: TarHeader.sizeRoundedToBlocks(long.size) - text.count)
         }
         return bytes + encodedBlock()
     }
 
     private func encodedBlock() -> [UInt8] {
         var numbered: TarHeader = self
-        numbered[Field.mode] = mode
-        numbered[Field.size] = size
+        numbered[FieldRange.mode] = mode
+        numbered[FieldRange.size] = size
         var bytes: [UInt8] = numbered.block
-        func put(_ value: some Sequence<UInt8>, _ field: Range<Int>) {
+        func writeField(_ value: some Sequence<UInt8>, _ field: Range<Int>) {
             bytes.replaceSubrange(
                 field, with: (Array(value) + [UInt8](repeating: 0, count: field.count)).prefix(field.count))
         }
         func octal(_ value: Int, digits: Int) -> [UInt8] {
             (0..<digits).reversed().map { UInt8(ascii: "0") + UInt8(value >> (3 * $0) & 7) }
         }
-        put(name, Field.name)
-        put(target, Field.target)
-        put("ustar  ".utf8, Field.magic)
-        put([], Field.prefix.lowerBound..<TarHeader.blockBytes)
-        put(octal(TarHeader.checksum(of: bytes), digits: 6) + [0, 0x20], Field.checksum)
+        writeField(name, FieldRange.name)
+        writeField(target, FieldRange.target)
+        writeField("ustar  ".utf8, FieldRange.magic)
+        writeField([], FieldRange.prefix.lowerBound..<TarHeader.blockBytes)
+        writeField(octal(TarHeader.checksum(of: bytes), digits: 6) + [0, 0x20], FieldRange.checksum)
         return bytes
     }
 
     private static func checksum(of block: [UInt8]) -> Int {
-        block.indices.reduce(0) { $0 + (Field.checksum.contains($1) ? 0x20 : Int(block[$1])) }
+        block.indices.reduce(0) { $0 + (FieldRange.checksum.contains($1) ? 0x20 : Int(block[$1])) }
     }
 
     /// Parses a numeric field, which is either octal digits or GNU's binary form.
-    private static func number(_ field: ArraySlice<UInt8>) throws(TarFormatError) -> Int {
+    private static func parseNumericField(_ field: ArraySlice<UInt8>) throws(TarFormatError) -> Int {
         if field.first == 0x80, field.dropFirst().dropLast(7).allSatisfy({ $0 == 0 }) {
             return field.suffix(7).reduce(0) { $0 << 8 | Int($1) }
         }
@@ -180,18 +185,20 @@ package struct TarHeader {
     }
 }
 
-extension TarHeader.Overrides {
-    package mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarFormatError) {
+extension TarHeader.ExtensionOverrides {
+    package mutating func applyExtensionHeader(_ header: TarHeader, _ content: ArraySlice<UInt8>)
+        throws(TarFormatError)
+    {
         switch header.type {
         case "L": name = Array(content.prefix { $0 != 0 })
         case "K": target = Array(content.prefix { $0 != 0 })
-        case "x": try add(records: content)
+        case "x": try applyPaxRecords(content)
         default: return
         }
     }
 
     /// Parses pax extended header records, each of which is `LENGTH KEY=VALUE` and a newline.
-    private mutating func add(records: ArraySlice<UInt8>) throws(TarFormatError) {
+    private mutating func applyPaxRecords(_ records: ArraySlice<UInt8>) throws(TarFormatError) {
         var rest: ArraySlice<UInt8> = records
         while !rest.isEmpty {
             let digits: ArraySlice<UInt8> = rest.prefix { $0 != 0x20 }

@@ -35,7 +35,7 @@ package enum DNSQueryError: Error, Hashable, Sendable {
     case answer(id: UInt16, code: UInt8)
 }
 
-package enum DNSCode {
+package enum DNSResponseCode {
     package static let noError: UInt8 = 0
     package static let formatError: UInt8 = 1
     package static let serverFailure: UInt8 = 2
@@ -48,19 +48,19 @@ extension DNSQuestion {
     package init(reading bytes: [UInt8]) throws(DNSQueryError) {
         guard bytes.count >= 12, bytes[2] & 0x80 == 0 else { throw .drop }
         id = UInt16(bytes[0]) << 8 | UInt16(bytes[1])
-        let malformed = DNSQueryError.answer(id: id, code: DNSCode.formatError)
+        let malformed = DNSQueryError.answer(id: id, code: DNSResponseCode.formatError)
         guard bytes[2] >> 3 & 0x0F == 0 else {
-            throw .answer(id: id, code: DNSCode.notImplemented)
+            throw .answer(id: id, code: DNSResponseCode.notImplemented)
         }
         recursionDesired = bytes[2] & 1 == 1
         guard DNSQuestion.readUInt16(bytes, at: 4) == 1 else { throw malformed }
-        guard let (name, end) = DNSQuestion.name(in: bytes, at: 12), end + 4 <= bytes.count else {
+        guard let (name, end) = DNSQuestion.readName(in: bytes, at: 12), end + 4 <= bytes.count else {
             throw malformed
         }
         self.name = name
         type = DNSQuestion.readUInt16(bytes, at: end)
         guard DNSQuestion.readUInt16(bytes, at: end + 2) == 1 else {
-            throw .answer(id: id, code: DNSCode.refused)
+            throw .answer(id: id, code: DNSResponseCode.refused)
         }
         section = Array(bytes[12..<end + 4])
         payloadBytesMaximum = 512
@@ -80,7 +80,7 @@ extension DNSQuestion {
         UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1])
     }
 
-    static func name(in bytes: [UInt8], at start: Int) -> (String, end: Int)? {
+    static func readName(in bytes: [UInt8], at start: Int) -> (String, end: Int)? {
         var labels: [String] = []
         var offset = start
         while offset < bytes.count, offset - start < 255 {
@@ -109,13 +109,13 @@ extension DNSQuestion {
     /// How long resolvers may cache an answer. It is short, because a name's resolution may change at any time.
     package static let timeToLiveSeconds: UInt32 = 5
 
-    package func answer(code: UInt8) -> [UInt8] { response(code: code, records: []) }
+    package func answer(code: UInt8) -> [UInt8] { encodeResponse(code: code, records: []) }
 
     package func answer(addresses: [IPAddress], timeToLive: UInt32 = timeToLiveSeconds) -> [UInt8] {
         let records = addresses.map { address in
-            record(type: (address.isIPv4 ? Kind.a : .aaaa).rawValue, timeToLive, address.bytes)
+            encodeRecord(type: (address.isIPv4 ? Kind.a : .aaaa).rawValue, timeToLive, address.bytes)
         }
-        return response(code: DNSCode.noError, records: records)
+        return encodeResponse(code: DNSResponseCode.noError, records: records)
     }
 
     /// Returns a response with a CNAME chain and the addresses of its last name.
@@ -128,41 +128,43 @@ extension DNSQuestion {
         var end: Int = 12 + section.count
         for alias in aliases {
             let name: [UInt8] = DNSQuestion.encodedName(alias)
-            let bytes: [UInt8] = record(type: DNSQuestion.canonicalName, timeToLive, name, owner: owner)
+            let bytes: [UInt8] = encodeRecord(
+                type: DNSQuestion.canonicalName, timeToLive, name, nameOffset: owner)
             records.append(bytes)
             end += bytes.count
             owner = end - name.count
         }
         for address in addresses {
             let kind: Kind = address.isIPv4 ? .a : .aaaa
-            records.append(record(type: kind.rawValue, timeToLive, address.bytes, owner: owner))
+            records.append(encodeRecord(type: kind.rawValue, timeToLive, address.bytes, nameOffset: owner))
         }
-        return response(code: DNSCode.noError, records: records)
+        return encodeResponse(code: DNSResponseCode.noError, records: records)
     }
 
     /// The type of CNAME records.
     private static let canonicalName: UInt16 = 5
 
     package func answer(pointer name: String) -> [UInt8] {
-        response(
-            code: DNSCode.noError,
+        encodeResponse(
+            code: DNSResponseCode.noError,
             records: [
-                record(type: Kind.ptr.rawValue, DNSQuestion.timeToLiveSeconds, DNSQuestion.encodedName(name))
+                encodeRecord(
+                    type: Kind.ptr.rawValue, DNSQuestion.timeToLiveSeconds, DNSQuestion.encodedName(name))
             ])
     }
 
     /// The type of SRV queries (RFC 2782).
     package static let services: UInt16 = 33
 
-    package func answer(services: [ServiceTarget]) -> [UInt8] {
+    package func answer(services: [SRVTarget]) -> [UInt8] {
         let records = services.map { place in
             // All SRV records have priority 0 and weight 0.
             let data =
                 [0, 0, 0, 0, UInt8(place.port >> 8), UInt8(place.port & 0xFF)]
                 + DNSQuestion.encodedName(place.host)
-            return record(type: DNSQuestion.services, DNSQuestion.timeToLiveSeconds, data)
+            return encodeRecord(type: DNSQuestion.services, DNSQuestion.timeToLiveSeconds, data)
         }
-        return response(code: DNSCode.noError, records: records)
+        return encodeResponse(code: DNSResponseCode.noError, records: records)
     }
 
     private static func encodedName(_ name: String) -> [UInt8] {
@@ -177,7 +179,7 @@ extension DNSQuestion {
     /// Returns the response unchanged if it fits the resolver's UDP size, and otherwise one with the truncation bit and no records.
     package func truncatedToFit(_ response: [UInt8]) -> [UInt8] {
         guard response.count > payloadBytesMaximum else { return response }
-        var short = self.response(code: response[3] & 0x0F, records: [])
+        var short = self.encodeResponse(code: response[3] & 0x0F, records: [])
         short[2] |= 0x02
         return short
     }
@@ -190,7 +192,9 @@ extension DNSQuestion {
     /// Encodes a resource record.
     ///
     /// - Parameter owner: the offset of the record's name in the message. The question's name is at offset 12.
-    private func record(type: UInt16, _ timeToLive: UInt32, _ data: [UInt8], owner: Int = 12) -> [UInt8] {
+    private func encodeRecord(type: UInt16, _ timeToLive: UInt32, _ data: [UInt8], nameOffset owner: Int = 12)
+        -> [UInt8]
+    {
         var bytes: [UInt8] = [0xC0 | UInt8(owner >> 8 & 0x3F), UInt8(owner & 0xFF)]
         bytes += [0, UInt8(type & 0xFF), 0, 1]
         for shift in [24, 16, 8, 0] { bytes.append(UInt8(truncatingIfNeeded: timeToLive >> UInt32(shift))) }
@@ -198,7 +202,7 @@ extension DNSQuestion {
         return bytes + data
     }
 
-    private func response(code: UInt8, records: [[UInt8]]) -> [UInt8] {
+    private func encodeResponse(code: UInt8, records: [[UInt8]]) -> [UInt8] {
         var out: [UInt8] = [UInt8(id >> 8), UInt8(id & 0xFF)]
         // Set the flags for an authoritative response with recursion available, and echo the query's recursion-desired bit.
         out += [0x84 | (recursionDesired ? 1 : 0), 0x80 | code]

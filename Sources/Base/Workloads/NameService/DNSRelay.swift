@@ -7,9 +7,9 @@ extension DNSQuestion {
     /// nil if it can't be parsed, or answers a different question.
     ///
     /// Compression pointers in the records stay valid, because everything before the records keeps its length.
-    package func answer(relaying response: [UInt8]) -> [UInt8]? {
+    package func relayedResponse(from response: [UInt8]) -> [UInt8]? {
         guard response.count >= 12, response[2] & 0x80 != 0, DNSQuestion.readUInt16(response, at: 4) == 1,
-            let (name, nameEnd) = DNSQuestion.name(in: response, at: 12), name == self.name,
+            let (name, nameEnd) = DNSQuestion.readName(in: response, at: 12), name == self.name,
             nameEnd + 4 == 12 + section.count, nameEnd + 4 <= response.count,
             DNSQuestion.readUInt16(response, at: nameEnd) == type
         else { return nil }

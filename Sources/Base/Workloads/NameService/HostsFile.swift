@@ -28,7 +28,7 @@ package struct HostsFile: Sendable {
         }
         guard let entry else { return nil }
         let name: String = String(decoding: entry[1], as: UTF8.self)
-        return NetworkLiteral.isHostName(name) ? name : nil
+        return NetworkAddressSyntax.isHostName(name) ? name : nil
     }
 
     /// The words of the first matching line that has an address and a name.

@@ -6,7 +6,7 @@ package enum SearchDomains {
     /// - Parameters:
     ///   - file: the contents of a resolv.conf, whose last `search` or `domain` line applies.
     ///   - host: this host's name, whose domain is used if there is no such line.
-    package static func read(_ file: [UInt8], host: [UInt8]) -> [String] {
+    package static func parse(resolvConf file: [UInt8], hostName host: [UInt8]) -> [String] {
         let lines = file.split(separator: UInt8(ascii: "\n")).map(words)
         let own = words(host.drop { $0 != UInt8(ascii: ".") }.dropFirst()).prefix(1)
         let domains = lines.last { ["search", "domain"].contains($0.first) }?.dropFirst() ?? own

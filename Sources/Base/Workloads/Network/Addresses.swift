@@ -39,7 +39,7 @@ package struct IPv4Address: Hashable, Sendable, CustomStringConvertible {
 
     /// Parses the dotted-decimal form. Returns nil for anything else.
     package init?(_ text: String) {
-        guard NetworkLiteral.isIPv4(text) else { return nil }
+        guard NetworkAddressSyntax.isIPv4(text) else { return nil }
         number = text.split(separator: ".").reduce(0) { $0 << 8 | UInt32(UInt8($1) ?? 0) }
     }
 

@@ -29,22 +29,22 @@ extension RawSpan {
 }
 
 extension [UInt8] {
-    @inlinable package mutating func append16(_ value: UInt16) {
+    @inlinable package mutating func appendBigEndian16(_ value: UInt16) {
         append(UInt8(truncatingIfNeeded: value >> 8))
         append(UInt8(truncatingIfNeeded: value))
     }
 
-    @inlinable package mutating func append32(_ value: UInt32) {
-        append16(UInt16(truncatingIfNeeded: value >> 16))
-        append16(UInt16(truncatingIfNeeded: value))
+    @inlinable package mutating func appendBigEndian32(_ value: UInt32) {
+        appendBigEndian16(UInt16(truncatingIfNeeded: value >> 16))
+        appendBigEndian16(UInt16(truncatingIfNeeded: value))
     }
 
-    @inlinable package mutating func append64(_ value: UInt64) {
-        append32(UInt32(truncatingIfNeeded: value >> 32))
-        append32(UInt32(truncatingIfNeeded: value))
+    @inlinable package mutating func appendBigEndian64(_ value: UInt64) {
+        appendBigEndian32(UInt32(truncatingIfNeeded: value >> 32))
+        appendBigEndian32(UInt32(truncatingIfNeeded: value))
     }
 
-    @inlinable package mutating func put16(_ value: UInt16, at offset: Int) {
+    @inlinable package mutating func storeBigEndian16(_ value: UInt16, at offset: Int) {
         self[offset] = UInt8(truncatingIfNeeded: value >> 8)
         self[offset + 1] = UInt8(truncatingIfNeeded: value)
     }

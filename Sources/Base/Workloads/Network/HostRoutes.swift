@@ -12,7 +12,7 @@ package struct HostRoutes: Sendable {
     ///   - routes: the content of /proc/net/route.
     ///   - ipv6Addresses: the content of /proc/net/if_inet6.
     package init(routes: String, ipv6Addresses: String) {
-        networks = HostRoutes.rows(routes).compactMap { (row: [Substring]) -> IPNetwork? in
+        networks = HostRoutes.parseTableRows(routes).compactMap { (row: [Substring]) -> IPNetwork? in
             // Skip routes that reject their packets (flag 0x200).
             guard row.count > 7, let address = UInt32(row[1], radix: 16),
                 let mask = UInt32(row[7], radix: 16),
@@ -20,15 +20,15 @@ package struct HostRoutes: Sendable {
             else { return nil }
             return IPNetwork(IPAddress(v4: UInt32(bigEndian: address)), UInt8(mask.nonzeroBitCount))
         }
-        hasGlobalIPv6 = HostRoutes.rows(ipv6Addresses).contains { $0.count > 3 && $0[3] == "00" }
+        hasGlobalIPv6 = HostRoutes.parseTableRows(ipv6Addresses).contains { $0.count > 3 && $0[3] == "00" }
     }
 
-    private static func rows(_ table: String) -> [[Substring]] {
+    private static func parseTableRows(_ table: String) -> [[Substring]] {
         table.split(separator: "\n").map { $0.split(whereSeparator: \.isWhitespace) }
     }
 
     /// Returns a warning if the host has a global IPv6 address, but lacks the IPv4 route that an `egress` entry needs.
-    package func warning(for egress: [WorkloadConfiguration.Egress]) -> ConfigurationError? {
+    package func missingRouteWarning(for egress: [WorkloadConfiguration.Egress]) -> ConfigurationError? {
         // Treat a /1 route as a default route, because VPNs replace the default route with its two halves.
         guard hasGlobalIPv6, !networks.contains(where: { $0.length <= 1 }) else { return nil }
         let closed: [String] = egress.filter { $0.reasonNeverMatches == nil && !hasRoute(to: $0.destination) }

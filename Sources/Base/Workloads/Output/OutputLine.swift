@@ -25,7 +25,7 @@ package struct OutputLine: Equatable, Sendable {
         guard entry.count > OutputLine.timeBytes + 3, entry[timeEnd] == space else { return nil }
         let rest = entry[(timeEnd + 1)...]
         guard let streamEnd = rest.prefix(8).firstIndex(of: space),
-            let stream = OutputLine.stream(rest[..<streamEnd]), streamEnd + 2 < entry.endIndex,
+            let stream = OutputLine.parseStreamName(rest[..<streamEnd]), streamEnd + 2 < entry.endIndex,
             entry[streamEnd + 2] == space
         else { return nil }
         switch entry[streamEnd + 1] {
@@ -38,7 +38,7 @@ package struct OutputLine: Equatable, Sendable {
         text = entry[(streamEnd + 3)...]
     }
 
-    private static func stream(_ word: ArraySlice<UInt8>) -> Stream? {
+    private static func parseStreamName(_ word: ArraySlice<UInt8>) -> Stream? {
         Stream.allCases.first { word.elementsEqual($0.rawValue.utf8) }
     }
 
@@ -55,12 +55,12 @@ package struct OutputLine: Equatable, Sendable {
 extension MeshPaths {
     /// Returns a workload's log directory. The directory has one subdirectory per concurrent instance (`0`, `1`, …). An instance
     /// that replaces another reuses that subdirectory.
-    package func outputDirectory(_ workload: WorkloadName) -> String {
+    package func logDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }
 
     /// Returns the name of an instance's log directory. If the workload has several programs, each has its own, such as `0.worker`.
-    package static func outputDirectoryName(_ number: Int, program: String?) -> String {
+    package static func instanceLogDirectoryName(_ number: Int, program: String?) -> String {
         "\(number)" + (program.map { ".\($0)" } ?? "")
     }
 

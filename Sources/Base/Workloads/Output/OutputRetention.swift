@@ -24,7 +24,7 @@ package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses `10mb`, `10mb,keep=3`, `file` for the default size, or `none`, for which it returns nil.
-    package static func outputRetention(_ text: String) throws(ConfigurationError) -> OutputRetention? {
+    package static func parseOutputRetention(_ text: String) throws(ConfigurationError) -> OutputRetention? {
         let fix = "write 10mb, 10mb,keep=3, file or none"
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var keeping = OutputRetention()
@@ -36,7 +36,7 @@ extension ConfigurationGrammar {
             return nil
         case "file", "yes", "on", "true", "json-file", "local": break
         default:
-            guard let bytes = bytes(parts[0]) else {
+            guard let bytes = parseByteCount(parts[0]) else {
                 throw ConfigurationError("\"\(text)\" is not a valid log size", fix: fix)
             }
             guard bytes >= Double(Limits.outputBytesMinimum), bytes <= Double(Limits.outputBytesMaximum)

@@ -41,7 +41,9 @@ package enum MulticastDiscoveryGroup: CaseIterable, Sendable {
     }
 
     /// Returns a workload's message with the workload's address, which is unreachable from outside, replaced by the host's.
-    package func rewritten(_ data: [UInt8], own: IPAddress, as host: IPAddress) -> [UInt8] {
+    package func replacingAddress(
+        in data: [UInt8], workloadAddress own: IPAddress, withHostAddress host: IPAddress
+    ) -> [UInt8] {
         var data = data
         switch self {
         case .mdns:
@@ -82,7 +84,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 
     /// Parses an IPv4 packet. Returns nil unless it is an unfragmented UDP datagram.
     package init?(packet bytes: [UInt8]) {
-        guard let start = SentPacket(bytes)?.payload, let dial = RefusedDial(sent: bytes),
+        guard let start = OutgoingIPHeader(bytes)?.payload, let dial = RefusedConnection(sent: bytes),
             dial.flowProtocol == .udp,
             dial.source.address.isIPv4, bytes[6] & 0x3F == 0, bytes[7] == 0, bytes.count >= start + 8,
             Int(bytes[start + 4]) << 8 | Int(bytes[start + 5]) == bytes.count - start
@@ -95,7 +97,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
         var bytes: [UInt8] = [0x45, 0, 0, 0, 0, 0, 0, 0, 255, FlowProtocol.udp.rawValue, 0, 0]
         bytes += source.address.bytes + destination.address.bytes
         for number in [source.port, destination.port, UInt16(truncatingIfNeeded: data.count + 8), 0] {
-            bytes.append16(number)
+            bytes.appendBigEndian16(number)
         }
         return bytes + data
     }

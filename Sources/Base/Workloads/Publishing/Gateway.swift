@@ -33,7 +33,7 @@ extension WorkloadConfiguration {
         return accepts[index].ports.map { ServicePort($0, .tcp) }
     }
 
-    func publishTargetErrors() -> [Contradiction] {
+    func publishTargetErrors() -> [ValidationIssue] {
         publish.enumerated().compactMap { index, line in
             guard let callee = line.callee else { return nil }
             let error: ConfigurationError
@@ -50,7 +50,7 @@ extension WorkloadConfiguration {
             } else {
                 return nil
             }
-            return Contradiction(key: "publish", index: index, error: error)
+            return ValidationIssue(key: "publish", index: index, error: error)
         }
     }
 }

@@ -21,8 +21,9 @@ package enum IngressRoute: CaseIterable, Sendable {
     /// Classifies a connection that a sidecar opens.
     ///
     /// - Parameter line: the published port at which the connection arrived; nil if the program opened it.
-    package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: Publication?) {
-        if line.map(configuration.hasOwnClients) ?? configuration.isBeside {
+    package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: PortPublication?)
+    {
+        if line.map(configuration.hasOnlyLocalClients) ?? configuration.isBeside {
             self = configuration.isBeside ? .besidePort : .forwardedPort
         } else {
             self.init(from: configuration.workload, to: callee, isMarkedOutside: line != nil)
@@ -51,7 +52,7 @@ package enum IngressRoute: CaseIterable, Sendable {
 
 extension WorkloadConfiguration {
     /// Returns whether the clients of this published port are the workload's own program or user, rather than outside clients.
-    package func hasOwnClients(at line: Publication) -> Bool {
+    package func hasOnlyLocalClients(at line: PortPublication) -> Bool {
         isBeside || line.isForwarded && line.address?.isLoopback == true
     }
 

@@ -11,7 +11,7 @@ package struct PortConnectionQuota: Sendable {
     /// - Parameters:
     ///   - own: the number of this port's clients.
     ///   - all: the number of clients of each open port, including this one.
-    package func hasRoom(own: Int, all: [Int]) -> Bool {
+    package func canAcceptClient(portClientCount own: Int, clientCountsPerPort all: [Int]) -> Bool {
         let reserve = max(1, maximum / (2 * max(1, all.count)))
         if own < reserve { return all.reduce(0, +) < maximum }
         return all.reduce(0) { $0 + max($1, reserve) } < maximum

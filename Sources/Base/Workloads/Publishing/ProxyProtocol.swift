@@ -34,24 +34,24 @@ package enum ProxyProtocol {
     // MARK: Writing
 
     /// Returns the header that passes the client's address to the workload.
-    package static func header(
-        _ version: Publication.ProxyHeader, from client: Endpoint, to server: Endpoint
+    package static func encodeHeader(
+        _ version: PortPublication.ProxyHeader, from client: Endpoint, to server: Endpoint
     ) -> [UInt8] {
         switch version {
         case .none: []
-        case .v1: text(client, server)
-        case .v2: binary(client, server)
+        case .v1: encodeV1Header(client, server)
+        case .v2: encodeV2Header(client, server)
         }
     }
 
-    private static func text(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
+    private static func encodeV1Header(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
         guard client.address.isIPv4 == server.address.isIPv4 else { return Array("PROXY UNKNOWN\r\n".utf8) }
         let family = client.address.isIPv4 ? "TCP4" : "TCP6"
         return Array(
             "PROXY \(family) \(client.address) \(server.address) \(client.port) \(server.port)\r\n".utf8)
     }
 
-    private static func binary(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
+    private static func encodeV2Header(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
         // After the signature, 0x21 means version 2 with the command PROXY, and the next byte is the address family and protocol.
         guard client.address.isIPv4 == server.address.isIPv4 else { return signature + [0x21, 0x00, 0, 0] }
         let addresses = client.address.bytes + server.address.bytes
@@ -65,14 +65,14 @@ package enum ProxyProtocol {
     // MARK: Reading
 
     /// Parses the first bytes of a connection.
-    package static func read(_ bytes: [UInt8]) -> ParseResult {
-        if bytes.starts(with: signature.prefix(bytes.count)) { return readBinary(bytes) }
+    package static func parseHeader(_ bytes: [UInt8]) -> ParseResult {
+        if bytes.starts(with: signature.prefix(bytes.count)) { return parseV2Header(bytes) }
         let name = Array("PROXY ".utf8)
         guard bytes.prefix(name.count).elementsEqual(name.prefix(bytes.count)) else { return .none }
-        return readText(bytes)
+        return parseV1Header(bytes)
     }
 
-    private static func readText(_ bytes: [UInt8]) -> ParseResult {
+    private static func parseV1Header(_ bytes: [UInt8]) -> ParseResult {
         // A version 1 header has at most 107 bytes.
         guard let end = bytes.prefix(107).firstIndex(of: 0x0A) else {
             return bytes.count < 107 ? .incomplete : .none
@@ -88,7 +88,7 @@ package enum ProxyProtocol {
         return .header(Header(client: Endpoint(source, port), byteCount: end + 1))
     }
 
-    private static func readBinary(_ bytes: [UInt8]) -> ParseResult {
+    private static func parseV2Header(_ bytes: [UInt8]) -> ParseResult {
         guard bytes.count >= 16 else { return .incomplete }
         let length = Int(bytes[14]) << 8 | Int(bytes[15])
         let count = 16 + length

@@ -37,30 +37,31 @@ extension AutoscalingRange {
     private static let fix = "write {min: 2, max: 10, cpu: 70%}"
 
     /// Parses one setting of the `instances` key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m` or `down=never`.
-    package mutating func read(_ name: String, _ text: String) throws(ConfigurationError) {
+    package mutating func parseSetting(_ name: String, _ text: String) throws(ConfigurationError) {
         switch name.lowercased() {
-        case "least", "min", "minimum": least = try AutoscalingRange.count(text)
-        case "most", "max", "maximum": most = try AutoscalingRange.count(text)
+        case "least", "min", "minimum": least = try AutoscalingRange.parseInstanceCount(text)
+        case "most", "max", "maximum": most = try AutoscalingRange.parseInstanceCount(text)
         case "processor", "processors", "cpu", "cpus":
-            processor = try AutoscalingRange.amount(text) {
+            processor = try AutoscalingRange.parseUsageTarget(text) {
                 let isMilli = $0.hasSuffix("m")
                 return Double(isMilli ? String($0.dropLast()) : $0).map { isMilli ? $0 : $0 * 1_000 }
             }
-        case "memory": memory = try AutoscalingRange.amount(text, ConfigurationGrammar.bytes)
-        case "up": upAfter = try AutoscalingRange.duration(text)
-        case "down": downAfter = try AutoscalingRange.duration(text)
+        case "memory":
+            memory = try AutoscalingRange.parseUsageTarget(text, ConfigurationGrammar.parseByteCount)
+        case "up": upAfter = try AutoscalingRange.parseScalingDelay(text)
+        case "down": downAfter = try AutoscalingRange.parseScalingDelay(text)
         default: throw ConfigurationError("instances has no key \(name)", fix: AutoscalingRange.fix)
         }
     }
 
-    private static func count(_ text: String) throws(ConfigurationError) -> UInt64 {
-        guard case .number(let count) = try ConfigurationGrammar.instances(text), count > 0 else {
+    private static func parseInstanceCount(_ text: String) throws(ConfigurationError) -> UInt64 {
+        guard case .number(let count) = try ConfigurationGrammar.parseInstanceCount(text), count > 0 else {
             throw ConfigurationError("\(text) is not a valid number of instances", fix: fix)
         }
         return count
     }
 
-    private static func amount(
+    private static func parseUsageTarget(
         _ text: String, _ number: (String) -> Double?
     ) throws(ConfigurationError) -> UsageTarget {
         if text.hasSuffix("%") {
@@ -80,9 +81,11 @@ extension AutoscalingRange {
         return .each(UInt64(number.rounded()))
     }
 
-    private static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration? {
+    private static func parseScalingDelay(_ text: String) throws(ConfigurationError) -> MonotonicTime
+        .Duration?
+    {
         if text.lowercased() == "never" { return nil }
-        let duration = try ConfigurationGrammar.duration(text)
+        let duration = try ConfigurationGrammar.parseDuration(text)
         guard duration <= Limits.scaleDurationMaximum else {
             throw ConfigurationError("the scaling delay \(text) is too long", fix: "use at most 1h, or never")
         }
@@ -98,7 +101,7 @@ extension AutoscalingRange {
             }
         }
         func text(_ duration: MonotonicTime.Duration?) -> ConfigurationValue {
-            .text(duration.map(ConfigurationGrammar.spelling) ?? "never")
+            .text(duration.map(ConfigurationGrammar.formatDuration) ?? "never")
         }
         var fields: [(name: String, value: ConfigurationValue)] = [
             ("least", .text("\(least)")), ("most", .text("\(most)")),
@@ -152,7 +155,7 @@ extension PlacementSettings {
 
 extension AutoscalingRange {
     package var item: CBOR {
-        func amount(_ amount: UsageTarget?) -> CBOR {
+        func encodeUsageTarget(_ amount: UsageTarget?) -> CBOR {
             switch amount {
             case nil: .null
             case .share(let share)?: .array([.bool(true), .unsigned(share)])
@@ -163,7 +166,8 @@ extension AutoscalingRange {
             duration.map { .unsigned($0.milliseconds) } ?? .null
         }
         return .array([
-            .unsigned(least), .unsigned(most), amount(processor), amount(memory), duration(upAfter),
+            .unsigned(least), .unsigned(most), encodeUsageTarget(processor), encodeUsageTarget(memory),
+            duration(upAfter),
             duration(downAfter),
         ])
     }
@@ -175,7 +179,7 @@ extension AutoscalingRange {
             let number = try parts.unsigned(1, in: 1...1 << 60)
             return try parts.bool(0) ? .share(number) : .each(number)
         }
-        func delay(_ key: UInt64) throws(CBORError) -> MonotonicTime.Duration? {
+        func decodeDelay(_ key: UInt64) throws(CBORError) -> MonotonicTime.Duration? {
             if fields[key] == .null { return nil }
             return try fields.duration(key, "timeout of instances", maximum: Limits.scaleDurationMaximum)
         }
@@ -183,7 +187,7 @@ extension AutoscalingRange {
         most = try fields.unsigned(1, in: least...Limits.instancesMaximum)
         processor = try fields.optionalValue(2, as: amount)
         memory = try fields.optionalValue(3, as: amount)
-        upAfter = try delay(4)
-        downAfter = try delay(5)
+        upAfter = try decodeDelay(4)
+        downAfter = try decodeDelay(5)
     }
 }

@@ -34,7 +34,7 @@ extension AvailabilityBudget {
     private static let fix = "write 2, 50% or {missing: 1}"
 
     /// Parses an amount such as `2` or `50%`.
-    package static func amount(_ text: String) throws(ConfigurationError) -> Amount {
+    package static func parseAmount(_ text: String) throws(ConfigurationError) -> Amount {
         let isShare = text.hasSuffix("%")
         guard let number = UInt64(isShare ? text.dropLast().filter { $0 != " " } : text),
             number <= (isShare ? 100 : Limits.instancesMaximum)
@@ -43,7 +43,7 @@ extension AvailabilityBudget {
     }
 
     /// Parses one value of the `available` key: `2` alone, `least=2`, `missing=1`, `group=NAME`, or `none`, which clears `budget`.
-    package static func read(
+    package static func parseSetting(
         _ text: String, into budget: inout AvailabilityBudget?
     ) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -54,13 +54,13 @@ extension AvailabilityBudget {
         var own = budget ?? AvailabilityBudget(.number(0))
         switch (parts.count, parts[0].lowercased()) {
         case (1, _):
-            own.amount = try amount(parts[0])
+            own.amount = try parseAmount(parts[0])
             own.isMissing = false
         case (_, "least"):
-            own.amount = try amount(parts[1])
+            own.amount = try parseAmount(parts[1])
             own.isMissing = false
         case (_, "missing"):
-            own.amount = try amount(parts[1])
+            own.amount = try parseAmount(parts[1])
             own.isMissing = true
         case (_, "group"):
             guard (1...253).contains(parts[1].utf8.count) else {
@@ -97,7 +97,7 @@ extension AvailabilityBudget {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "available")
-        amount = try fields.text(0) { try AvailabilityBudget.amount($0) }
+        amount = try fields.text(0) { try AvailabilityBudget.parseAmount($0) }
         isMissing = try fields.bool(1)
         group = try fields.text(2)
     }

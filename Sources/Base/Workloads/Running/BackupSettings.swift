@@ -30,7 +30,8 @@ package struct BackupSettings: Hashable, Sendable {
 
     /// Parses one value of the `backup` key: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, an `AWS_` or `B2_`
     /// variable, or `none`, which clears `settings`.
-    package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
+    package static func parseSetting(_ text: String, into settings: inout BackupSettings?)
+        throws(ConfigurationError)
     {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
             String.init)
@@ -43,9 +44,9 @@ package struct BackupSettings: Hashable, Sendable {
         }
         var own = settings ?? BackupSettings()
         switch parts[0] {
-        case "to": own.repository = try repository(parts[1])
+        case "to": own.repository = try validateRepository(parts[1])
         case "password": own.password = parts[1]
-        case "at": try own.schedule.read("at=" + parts[1])
+        case "at": try own.schedule.parseSetting("at=" + parts[1])
         case "before": own.before = parts[1]
         case "trial":
             guard ["service", "files"].contains(parts[1]) else {
@@ -65,7 +66,7 @@ package struct BackupSettings: Hashable, Sendable {
     }
 
     /// Validates a backup destination. Repository types that restic reaches by starting another program aren't supported.
-    package static func repository(_ text: String) throws(ConfigurationError) -> String {
+    package static func validateRepository(_ text: String) throws(ConfigurationError) -> String {
         let isHost = text.hasPrefix("host:") && WorkloadName.isDNSLabel(String(text.dropFirst(5)))
         guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
             throw ConfigurationError(
@@ -98,7 +99,7 @@ package struct BackupSettings: Hashable, Sendable {
     init?(_ item: CBOR) {
         guard let items = item.asArray else { return nil }
         var settings: BackupSettings?
-        for text in items.compactMap(\.asText) { try? BackupSettings.read(text, into: &settings) }
+        for text in items.compactMap(\.asText) { try? BackupSettings.parseSetting(text, into: &settings) }
         guard let settings else { return nil }
         self = settings
         // Accept only hexadecimal digits, because the id is used in file names.

@@ -1,11 +1,11 @@
 // The compose project that a spec belongs to, with the names that Docker would use.
 //
-//   STATE/compose/NAMESPACE    the `ProjectIdentity`, which outlives the project's deployment orders
+//   STATE/compose/NAMESPACE    the `ComposeProjectIdentity`, which outlives the project's deployment orders
 
 import Identity
 import Primitives
 
-package struct ProjectIdentity: Hashable, Sendable {
+package struct ComposeProjectIdentity: Hashable, Sendable {
     package var namespace: String
     /// The name by which docker compose knows the project.
     package var name: String
@@ -49,11 +49,11 @@ package struct ComposeOrigin: Hashable, Sendable {
         }
     }
 
-    package let project: ProjectIdentity
+    package let project: ComposeProjectIdentity
     /// The workload's own service, followed by the services that share its network.
     package let services: [Service]
 
-    package init(project: ProjectIdentity, services: [Service]) {
+    package init(project: ComposeProjectIdentity, services: [Service]) {
         self.project = project
         self.services = services
     }
@@ -64,7 +64,7 @@ package struct ComposeOrigin: Hashable, Sendable {
 
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "compose origin", atLeast: 2)
-        project = try ProjectIdentity(fields.item(0))
+        project = try ComposeProjectIdentity(fields.item(0))
         services = try fields.array(1).map { (item) throws(CBORError) in
             let row = try CBORFields(array: item, of: "service", atLeast: 2)
             let containerName: String = try row.text(1)

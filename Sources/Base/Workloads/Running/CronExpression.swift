@@ -63,11 +63,11 @@ extension CronExpression {
                     + "instead of five",
                 fix: fields.count == 6 ? "remove the seconds field, or write @every 10s" : CronExpression.fix)
         }
-        minutes = try CronField.minute.bitMask(fields[0])
-        hours = try CronField.hour.bitMask(fields[1])
-        days = try CronField.day.bitMask(fields[2])
-        months = try CronField.month.bitMask(fields[3])
-        weekdays = try CronField.weekday.bitMask(fields[4])
+        minutes = try CronField.minute.parseBitMask(fields[0])
+        hours = try CronField.hour.parseBitMask(fields[1])
+        days = try CronField.day.parseBitMask(fields[2])
+        months = try CronField.month.parseBitMask(fields[3])
+        weekdays = try CronField.weekday.parseBitMask(fields[4])
         // Fold weekday 7 into 0, because both mean Sunday.
         weekdays = (weekdays | weekdays >> 7) & 0x7F
         isEitherDay = [fields[2], fields[4]].allSatisfy { !$0.hasPrefix("*") && !$0.hasPrefix("?") }
@@ -103,12 +103,12 @@ private struct CronField: Sendable {
     var allValuesMask: UInt64 { range.reduce(0) { $0 | 1 << UInt64($1) } }
 
     /// Parses a field such as `*`, `1-5`, `*/10` or `mon,wed-fri` into a bit mask.
-    func bitMask(_ text: String) throws(ConfigurationError) -> UInt64 {
+    func parseBitMask(_ text: String) throws(ConfigurationError) -> UInt64 {
         var bits: UInt64 = 0
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
             let parts = item.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             guard parts.count <= 2 else { throw invalidValueError(String(item)) }
-            var duration = try self.valueRange(parts[0])
+            var duration = try self.parseValueRange(parts[0])
             var step = 1
             if parts.count == 2 {
                 guard let number = Int(parts[1]), number > 0 else { throw invalidValueError(String(item)) }
@@ -128,13 +128,14 @@ private struct CronField: Sendable {
         return bits
     }
 
-    private func valueRange(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
+    private func parseValueRange(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
         // For weekdays, `*` stops at 6, so that Sunday (0 and 7) counts only once.
         if text == "*" || text == "?" {
             return range.lowerBound...min(range.upperBound, allValuesMask == 0xFF ? 6 : 63)
         }
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
-        guard ends.count <= 2, let first = value(ends[0]), var last = value(ends[ends.count - 1]) else {
+        guard ends.count <= 2, let first = parseValue(ends[0]), var last = parseValue(ends[ends.count - 1])
+        else {
             throw invalidValueError(text)
         }
         // Treat Sunday at the end of a range as 7, as in `sat-sun`.
@@ -147,7 +148,7 @@ private struct CronField: Sendable {
         return first...last
     }
 
-    private func value(_ text: String) -> Int? {
+    private func parseValue(_ text: String) -> Int? {
         if let number = Int(text) { return range.contains(number) ? number : nil }
         guard text.utf8.count >= 3 else { return nil }
         return names.firstIndex { $0.hasPrefix(text.lowercased()) }.map { $0 + range.lowerBound }

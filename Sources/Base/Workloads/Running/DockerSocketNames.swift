@@ -18,7 +18,7 @@ extension WorkloadConfiguration {
     package var hasDockerSocket: Bool { images.contains { $0.volumes.contains(where: \.isDockerSocket) } }
 }
 
-package enum DockerName {
+package enum DockerAPINames {
     /// The hidden subcommand with which a launcher starts the Docker API server.
     package static let serverSubcommand = "docker-api"
     /// The label that holds the service's name as written in its compose file.

@@ -12,13 +12,13 @@ package enum GeneratedVolume {
     private static let manifestPrefixes = ["configmap-", "secret-", "pod-"]
 
     /// Returns the name of the generated volume for a read-only file on the host that applies the workload.
-    package static func name(ofFile path: String) -> String {
+    package static func volumeName(forFile path: String) -> String {
         "file-" + Array(SHA256.hash(Array(path.utf8)).prefix(8)).hex
     }
 
     /// Returns the suffix of a generated directory volume's name. The suffix is a hash of `paths`, so directories with different
     /// file names are different volumes.
-    package static func suffix(of paths: [String]) -> String {
+    package static func nameSuffix(forFiles paths: [String]) -> String {
         "." + SHA256.hash(Array(paths.sorted().joined(separator: "\n").utf8)).prefix(4).hex
     }
 
@@ -39,7 +39,7 @@ package enum GeneratedVolume {
         let isOfManifest = manifestPrefixes.contains(where: name.hasPrefix)
         guard files.allSatisfy({ $0.name == name }) else {
             let paths = files.map { String($0.name.dropFirst(name.count + 1)) }
-            return isOfManifest && name.hasSuffix(suffix(of: Array(Set(paths))))
+            return isOfManifest && name.hasSuffix(nameSuffix(forFiles: Array(Set(paths))))
         }
         return isGeneratedName(name)
     }

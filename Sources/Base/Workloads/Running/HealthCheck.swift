@@ -3,14 +3,14 @@
 import Primitives
 
 package struct HealthCheck: Hashable, Sendable {
-    package enum Test: Hashable, Sendable {
+    package enum CheckMethod: Hashable, Sendable {
         /// A command that runs inside the workload, and passes if it exits with 0.
         case command([String])
         /// An HTTP or TCP probe that is made from inside the workload.
         case probe(ServiceProbe)
     }
 
-    package var test: Test
+    package var test: CheckMethod
     /// The delay between the end of one check and the start of the next.
     package var interval = MonotonicTime.Duration.seconds(30)
     /// The time after which a running check counts as failed.
@@ -26,7 +26,7 @@ package struct HealthCheck: Hashable, Sendable {
     /// Whether an unhealthy program is restarted.
     package var restarts = true
 
-    package init(test: Test) { self.test = test }
+    package init(test: CheckMethod) { self.test = test }
 
     /// The request that makes a launch run the check once.
     package var runRequest: ProgramExecRequest {
@@ -67,13 +67,13 @@ extension ConfigurationGrammar {
         "write http://localhost:8080/health, tcp://localhost:5432 or a command such as [pg_isready, -q]"
 
     /// Parses a check given as one string: a URL or port of the workload itself, or a shell command. Returns nil for `none`.
-    package static func healthCheck(_ text: String) throws(ConfigurationError) -> HealthCheck? {
+    package static func parseHealthCheck(_ text: String) throws(ConfigurationError) -> HealthCheck? {
         if ["none", "no", "off", "false"].contains(text.lowercased()) { return nil }
-        guard let end = text.range(of: "://") else {
+        guard let end = text.firstBounds(of: "://") else {
             if let port = UInt16(text), port > 0 {
                 return HealthCheck(test: .probe(ServiceProbe(port: port, path: nil)))
             }
-            if let scheme = missingScheme(text) {
+            if let scheme = missingURLScheme(text) {
                 throw ConfigurationError(
                     "\"\(text)\" is neither a command nor a URL: \(scheme):// is missing",
                     fix: "write \(scheme)://\(text)")
@@ -110,13 +110,13 @@ extension ConfigurationGrammar {
             guard scheme == "http" else { throw ConfigurationError("\"\(text)\" has no port", fix: testFix) }
             return HealthCheck(test: .probe(ServiceProbe(port: 80, path: path)))
         }
-        let port = try port(String(place[place.index(after: colon)...]))
+        let port = try parsePort(String(place[place.index(after: colon)...]))
         return HealthCheck(test: .probe(ServiceProbe(port: port, path: scheme == "http" ? path : nil)))
     }
 
     /// Returns the URL scheme that is missing from a text such as `localhost:8080/health`. Returns nil if the text looks like a
     /// command.
-    private static func missingScheme(_ text: String) -> String? {
+    private static func missingURLScheme(_ text: String) -> String? {
         guard let colon = text.firstIndex(of: ":"), colon > text.startIndex, !text.contains(" ") else {
             return nil
         }
@@ -127,7 +127,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a check in Docker's list form (`[CMD, …]`, `[CMD-SHELL, …]` or `[NONE]`), or as a command's plain arguments.
-    package static func healthCheck(words: [String]) throws(ConfigurationError) -> HealthCheck? {
+    package static func parseHealthCheck(words: [String]) throws(ConfigurationError) -> HealthCheck? {
         switch (words.first, words.count) {
         case ("NONE", 1): return nil
         case ("CMD", 2...): return HealthCheck(test: .command(Array(words.dropFirst())))
@@ -141,7 +141,7 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a duration in Docker's syntax: `1m30s`, `500ms` or `1.5h`. A bare number means seconds.
-    package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
+    package static func parseDuration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let fix = "write 30s, 1m30s or 500ms, up to one day"
         let units: [String: Double] = ["ms": 1, "us": 0.001, "s": 1_000, "m": 60_000, "h": 3_600_000]
         let plain: Double? = Double(text.filter { $0 != " " }).flatMap { $0 >= 0 ? $0 * 1_000 : nil }
@@ -154,7 +154,7 @@ extension ConfigurationGrammar {
         return .milliseconds(UInt64(milliseconds.rounded()))
     }
 
-    static func spelling(_ duration: MonotonicTime.Duration) -> String {
+    static func formatDuration(_ duration: MonotonicTime.Duration) -> String {
         duration.milliseconds % 1_000 == 0
             ? "\(duration.milliseconds / 1_000)s" : "\(duration.milliseconds)ms"
     }
@@ -162,7 +162,7 @@ extension ConfigurationGrammar {
 
 extension String {
     /// Returns the bounds of the first occurrence of `text`, without using Foundation.
-    fileprivate func range(of text: String) -> (lower: Index, upper: Index)? {
+    fileprivate func firstBounds(of text: String) -> (lower: Index, upper: Index)? {
         var start = startIndex
         while start < endIndex {
             if self[start...].hasPrefix(text) { return (start, index(start, offsetBy: text.count)) }
@@ -182,10 +182,11 @@ extension HealthCheck {
             }
         return .fields(
             [
-                ("test", test), ("interval", .text(ConfigurationGrammar.spelling(interval))),
-                ("timeout", .text(ConfigurationGrammar.spelling(timeout))), ("retries", .text("\(retries)")),
-                ("start-period", .text(ConfigurationGrammar.spelling(startPeriod))),
-                ("start-interval", .text(ConfigurationGrammar.spelling(startInterval))),
+                ("test", test), ("interval", .text(ConfigurationGrammar.formatDuration(interval))),
+                ("timeout", .text(ConfigurationGrammar.formatDuration(timeout))),
+                ("retries", .text("\(retries)")),
+                ("start-period", .text(ConfigurationGrammar.formatDuration(startPeriod))),
+                ("start-interval", .text(ConfigurationGrammar.formatDuration(startInterval))),
                 ("restart", .text(restarts ? "true" : "false")),
             ] + (program.map { [("program", .text($0))] } ?? []))
     }

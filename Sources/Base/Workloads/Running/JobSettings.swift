@@ -38,13 +38,13 @@ extension WorkloadSpec {
     /// Returns the id of one run of a job in a domain. Changes that need no restart keep the id, and all scheduled runs share one.
     ///
     /// - Returns: nil if the domain doesn't track the workload's runs, as for a server or a workload that runs on each host.
-    package func runID(turn: UInt64) -> UInt64? {
+    package func jobRunID(turn: UInt64) -> UInt64? {
         guard !isOutline, placement.count != .eachHost, !IdentityPattern.meshOwn.matches(workload) else {
             return nil
         }
         if schedule.isSet { return 1 }
         guard restart != .always,
-            job.isDeclared || published.isEmpty && decodedConfiguration?.isServer(placement) == false
+            job.isDeclared || published.isEmpty && decodedConfiguration?.looksLikeServer(placement) == false
         else { return nil }
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }
@@ -55,7 +55,7 @@ extension WorkloadSpec {
 
 extension WorkloadConfiguration {
     /// Returns whether the config suggests that the program is a server: it has a health or readiness check, published ports or sites.
-    package func isServer(_ placement: PlacementSettings) -> Bool {
+    package func looksLikeServer(_ placement: PlacementSettings) -> Bool {
         health != nil || readiness != nil || !publish.isEmpty || !placement.sites.isEmpty
     }
 }

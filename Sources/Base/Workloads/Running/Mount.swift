@@ -61,7 +61,7 @@ package struct Mount: Hashable, Sendable {
     /// The host directory from which the data is initially taken; nil if there is none.
     package var origin: Origin?
     /// The archive of a mount with the role `project`, in a deployment order for the domain.
-    package var files: ProjectDirectory?
+    package var files: ArchivedProjectDirectory?
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
         self.program = program
@@ -134,11 +134,11 @@ extension Mount {
         subpath = try fields.text(6)
         // Validate the volume and the subpath, because both become parts of paths.
         try fields.require(
-            role != .data || (try? ConfigurationGrammar.volumeName(volume)) == volume, "volume")
+            role != .data || (try? ConfigurationGrammar.parseVolumeName(volume)) == volume, "volume")
         try fields.require(
             subpath.isEmpty || subpath.hasPrefix("/") && !subpath.split(separator: "/").contains(".."),
             "subpath")
-        if let item = fields[8] { files = try ProjectDirectory(item) }
+        if let item = fields[8] { files = try ArchivedProjectDirectory(item) }
         guard let pair = try? CBORFields(array: fields[7]) else { return }
         origin = try Origin(host: pair.text(0), path: pair.text(1))
         origin?.isOptional = pair.isTrue(2)
@@ -188,18 +188,18 @@ extension WorkloadSpec {
     }
 
     /// Returns the spec's mount that has the same program and target as `other`.
-    package func mount(like other: Mount) -> Mount? {
+    package func mount(withSameTargetAs other: Mount) -> Mount? {
         mounts.first { $0.program == other.program && $0.target == other.target }
     }
 
     /// Returns whether `path` must exist on a host that runs the workload. Returns false if mesh supplies the directory, as for
     /// data, scratch and archived project mounts.
-    package func requiresExisting(path: String) -> Bool {
+    package func requiresHostPath(_ path: String) -> Bool {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
     /// Copies the mount roles of `later` into a spec that predates roles. The older spec can then find data that has been moved since.
-    package mutating func inheritRoles(of later: WorkloadSpec) {
+    package mutating func inheritMountRoles(from later: WorkloadSpec) {
         guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in
             guard let image = images.first(where: { $0.program == mount.program })?.image else {

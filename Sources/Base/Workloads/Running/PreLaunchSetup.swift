@@ -4,7 +4,7 @@ import Primitives
 
 package struct PreLaunchSetup: Hashable, Sendable {
     /// A setup command that runs to completion.
-    package struct Step: Hashable, Sendable {
+    package struct SetupCommand: Hashable, Sendable {
         package var words: [String]
         /// Whether the launch continues if the step fails.
         package var mayFail: Bool
@@ -49,9 +49,9 @@ package struct PreLaunchSetup: Hashable, Sendable {
     /// The user who owns the directories and runs the steps; empty for the runner's user.
     package var user = ""
     package var directories: [Directory] = []
-    package var steps: [Step] = []
+    package var steps: [SetupCommand] = []
     /// The steps that run after the program has started.
-    package var laterSteps: [Step] = []
+    package var laterSteps: [SetupCommand] = []
     package var limits: [Limit] = []
     package var umask: UInt32?
     package var nice: Int8 = 0
@@ -80,8 +80,8 @@ extension PreLaunchSetup {
             let row = try CBORFields(array: item, of: "folder", count: 2)
             directories.append(try Directory(path: row.text(0), mode: row.integer(1)))
         }
-        steps = try fields.array(2, "steps").map(Step.init)
-        laterSteps = try fields.optionalArray(6, "later steps").map(Step.init)
+        steps = try fields.array(2, "steps").map(SetupCommand.init)
+        laterSteps = try fields.optionalArray(6, "later steps").map(SetupCommand.init)
         for item in try fields.array(3, "limits") {
             let row = try CBORFields(array: item, of: "limit", count: 3)
             limits.append(try Limit(resource: row.integer(0), soft: row.unsigned(1), hard: row.unsigned(2)))
@@ -91,7 +91,7 @@ extension PreLaunchSetup {
     }
 }
 
-extension PreLaunchSetup.Step {
+extension PreLaunchSetup.SetupCommand {
     fileprivate var item: CBOR {
         .array([.texts(words), .bool(mayFail), .bool(isPrivileged)])
     }
@@ -107,6 +107,6 @@ extension PreLaunchSetup {
     /// The path from a systemd unit's `PIDFile=`, if there is one. Stored specs have no field for the path, so it is taken from
     /// the first step, which removes that file.
     package var pidFile: String? {
-        steps.first?.words.last.flatMap { steps[0] == Step(removingPIDFile: $0) ? $0 : nil }
+        steps.first?.words.last.flatMap { steps[0] == SetupCommand(removingPIDFile: $0) ? $0 : nil }
     }
 }

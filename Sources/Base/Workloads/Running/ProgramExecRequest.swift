@@ -46,7 +46,7 @@ package enum ProgramControlMessage: Hashable, Sendable {
     case follow(String)
 }
 
-package enum ProgramReport: Hashable, Sendable {
+package enum ProgramExecResult: Hashable, Sendable {
     /// The program couldn't be started. `exitCode` is 126 or 127 as in a shell, or 125 if the program isn't at fault.
     case notStarted(what: String, fix: String, exitCode: Int32)
     /// The program has exited, with this wait(2) status.
@@ -141,7 +141,7 @@ extension ProgramControlMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "request")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "request")
         switch (kind, fields.count) {
         case (1, 0): self = .begin
         case (2, 2):
@@ -152,7 +152,7 @@ extension ProgramControlMessage {
     }
 }
 
-extension ProgramReport {
+extension ProgramExecResult {
     package func encoded() -> [UInt8] {
         switch self {
         case .notStarted(let what, let fix, let code):
@@ -165,11 +165,12 @@ extension ProgramReport {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes, of: "report")
+        let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "report")
         switch (kind, fields.count) {
         case (1, 3):
-            self = try .notStarted(what: fields.text(0), fix: fields.text(1), exitCode: fields.bitPattern(2))
-        case (2, 1): self = .ended(waitStatus: try fields.bitPattern(0))
+            self = try .notStarted(
+                what: fields.text(0), fix: fields.text(1), exitCode: fields.int32FromBitPattern(2))
+        case (2, 1): self = .ended(waitStatus: try fields.int32FromBitPattern(0))
         default: throw fields.invalidFieldError()
         }
     }

@@ -39,7 +39,7 @@ package struct ProgramSupervisor: Sendable {
         case running(since: MonotonicTime)
     }
 
-    package struct Entry: Sendable {
+    package struct SupervisedProgram: Sendable {
         package let program: WorkloadProgram
         package fileprivate(set) var phase: Phase
         package fileprivate(set) var starts: UInt64 = 0
@@ -50,7 +50,7 @@ package struct ProgramSupervisor: Sendable {
         fileprivate var hasFinished: Bool { phase == .idle(due: nil) }
     }
 
-    package private(set) var entries: [Entry]
+    package private(set) var entries: [SupervisedProgram]
     private let ends: String
     /// The wait status that the workload will exit with, once that is decided.
     private var decided: Int32?
@@ -62,18 +62,18 @@ package struct ProgramSupervisor: Sendable {
 
     /// - Parameter ends: `all`, `any`, or the name of the program whose exit ends the workload.
     package init(_ programs: [WorkloadProgram], ends: String, at now: MonotonicTime) {
-        entries = programs.map { Entry(program: $0, phase: .idle(due: now)) }
+        entries = programs.map { SupervisedProgram(program: $0, phase: .idle(due: now)) }
         self.ends = ends
     }
 
     // MARK: Events
 
-    package mutating func programStarted(_ index: Int, at now: MonotonicTime) {
+    package mutating func recordProgramStart(_ index: Int, at now: MonotonicTime) {
         entries[index].phase = .running(since: now)
         entries[index].starts += 1
     }
 
-    package mutating func programExited(_ index: Int, _ waitStatus: Int32, at now: MonotonicTime) {
+    package mutating func recordProgramExit(_ index: Int, waitStatus: Int32, at now: MonotonicTime) {
         var entry = entries[index]
         if case .running(let since) = entry.phase, now - since >= Limits.restartPauseMaximum {
             entry.failures = 0
@@ -82,7 +82,7 @@ package struct ProgramSupervisor: Sendable {
         entry.lastEnd = waitStatus
         let isAgain = !isEnding && entry.program.restart.shouldRestart(after: waitStatus)
         entry.phase = .idle(
-            due: isAgain ? now + WorkloadSpec.RestartPolicy.restartDelay(after: entry.failures) : nil)
+            due: isAgain ? now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: entry.failures) : nil)
         entries[index] = entry
     }
 
@@ -96,7 +96,7 @@ package struct ProgramSupervisor: Sendable {
 
     // MARK: Due actions
 
-    package mutating func dueActions(at now: MonotonicTime) -> [Action] {
+    package mutating func takeDueActions(at now: MonotonicTime) -> [Action] {
         var orders: [Action] = []
         cancelBlockedPrograms()
         if decided == nil, let status = exitStatusIfFinished {
@@ -117,14 +117,14 @@ package struct ProgramSupervisor: Sendable {
 
     // MARK: Dependencies
 
-    private func dependencies(by index: Int) -> [(entry: Entry, isCompleted: Bool)] {
+    private func dependencies(ofProgramAt index: Int) -> [(entry: SupervisedProgram, isCompleted: Bool)] {
         entries[index].program.needs.compactMap { need in
             entries.first { $0.program.name == need.name }.map { ($0, need.isCompleted) }
         }
     }
 
     private func areDependenciesMet(_ index: Int) -> Bool {
-        dependencies(by: index).allSatisfy { other, isCompleted in
+        dependencies(ofProgramAt: index).allSatisfy { other, isCompleted in
             isCompleted ? !other.isRunning && other.lastEnd == 0 : other.starts > 0
         }
     }
@@ -133,7 +133,7 @@ package struct ProgramSupervisor: Sendable {
     private mutating func cancelBlockedPrograms() {
         for _ in entries {
             for index in entries.indices where entries[index].starts == 0 && !entries[index].hasFinished {
-                let isHopeless = dependencies(by: index).contains { other, isCompleted in
+                let isHopeless = dependencies(ofProgramAt: index).contains { other, isCompleted in
                     other.hasFinished && (isCompleted ? other.lastEnd != 0 : other.starts == 0)
                 }
                 if isHopeless { entries[index].phase = .idle(due: nil) }
@@ -173,7 +173,7 @@ package struct ProgramSupervisor: Sendable {
     /// Returns the status of each program.
     ///
     /// - Parameter wall: the wall-clock time at `now`, in milliseconds since 1970.
-    package func statuses(at now: MonotonicTime, wall: UInt64) -> [ProgramStatus] {
+    package func programStatuses(at now: MonotonicTime, wallMilliseconds wall: UInt64) -> [ProgramStatus] {
         entries.map { entry in
             var since: UInt64 = 0
             if case .running(let begin) = entry.phase { since = wall - min(wall, (now - begin).milliseconds) }
@@ -201,7 +201,7 @@ extension WorkloadSpec.RestartPolicy {
     }
 
     /// Returns the delay before a restart, after `failures` consecutive unexpected exits.
-    package static func restartDelay(after failures: UInt64) -> MonotonicTime.Duration {
+    package static func restartDelay(afterFailures failures: UInt64) -> MonotonicTime.Duration {
         min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
     }
 }
@@ -215,7 +215,7 @@ extension Limits {
 // MARK: - Encoding
 
 extension ProgramStatus {
-    package static func encoded(_ standings: [ProgramStatus]) -> [UInt8] {
+    package static func encodeList(_ standings: [ProgramStatus]) -> [UInt8] {
         CBOR.array(
             standings.map {
                 .array([
@@ -228,7 +228,7 @@ extension ProgramStatus {
     }
 
     /// Decodes a list of statuses. Returns nil if the bytes are invalid.
-    package static func read(_ bytes: [UInt8]) -> [ProgramStatus]? {
+    package static func decodeList(_ bytes: [UInt8]) -> [ProgramStatus]? {
         try? CBOR(canonical: bytes).asArray?.map { item in
             let fields = try CBORFields(array: item, count: 6)
             return try ProgramStatus(

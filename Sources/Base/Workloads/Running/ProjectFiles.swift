@@ -7,7 +7,7 @@ import Identity
 import Primitives
 
 /// An archived read-only directory of a project, as it was when the project was applied.
-package struct ProjectDirectory: Hashable, Sendable {
+package struct ArchivedProjectDirectory: Hashable, Sendable {
     package var digest: String
     /// The host on which the project was applied, which mounts the original directory instead of the archive.
     package var host: String
@@ -36,7 +36,7 @@ package struct ProjectDirectory: Hashable, Sendable {
 }
 
 /// The archive of the files that `mesh apply` has read, for `mesh config export`.
-package struct AppliedSource: Hashable, Sendable {
+package struct AppliedFilesArchive: Hashable, Sendable {
     package var digest: String
     /// The host on which the files were applied; empty if it wasn't in a domain.
     package var host: String
@@ -49,7 +49,7 @@ package struct AppliedSource: Hashable, Sendable {
     }
 
     /// Returns the most recently applied files of each namespace.
-    package static func latest(of specs: [WorkloadSpec]) -> [String: AppliedSource] {
+    package static func latestByNamespace(in specs: [WorkloadSpec]) -> [String: AppliedFilesArchive] {
         Dictionary(specs.compactMap { spec in spec.appliedSource.map { (spec.workload.namespace, $0) } }) {
             $0.time < $1.time ? $1 : $0
         }
@@ -65,13 +65,13 @@ package struct AppliedSource: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    package var projectDirectories: [ProjectDirectory] { mounts.compactMap(\.files) }
+    package var projectDirectories: [ArchivedProjectDirectory] { mounts.compactMap(\.files) }
 }
 
 extension MeshPaths {
     package var projectsDirectory: String { state + "/projects" }
-    package func projectArchive(_ digest: String) -> String { "\(projectsDirectory)/\(digest)" }
-    package func projectTree(_ digest: String) -> String { projectArchive(digest) + ".tree" }
+    package func projectArchivePath(_ digest: String) -> String { "\(projectsDirectory)/\(digest)" }
+    package func unpackedProjectDirectory(_ digest: String) -> String { projectArchivePath(digest) + ".tree" }
 }
 
 extension String {

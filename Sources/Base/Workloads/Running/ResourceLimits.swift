@@ -21,10 +21,12 @@ package struct ResourceLimits: Hashable, Sendable {
 
     /// The combined limits of programs that share one cgroup. A resource is unlimited if any of them has no limit for it.
     package init(together limits: [ResourceLimits]) {
-        func sum(_ amount: (ResourceLimits) -> UInt64) -> UInt64 {
+        func combinedLimit(_ amount: (ResourceLimits) -> UInt64) -> UInt64 {
             limits.contains { amount($0) == 0 } ? 0 : limits.reduce(0) { $0 + amount($1) }
         }
-        (memory, processors, processes) = (sum(\.memory), sum(\.processors), sum(\.processes))
+        (memory, processors, processes) = (
+            combinedLimit(\.memory), combinedLimit(\.processors), combinedLimit(\.processes)
+        )
     }
 
     /// Overrides these limits with those that `others` sets.
@@ -54,7 +56,9 @@ package struct ResourceLimits: Hashable, Sendable {
 
 extension ConfigurationGrammar {
     /// Parses `memory=512MiB`, `processors=0.5` or `processes=100`. Docker's and Kubernetes' names for these are accepted too.
-    package static func limit(_ text: String, into limits: inout ResourceLimits) throws(ConfigurationError) {
+    package static func parseResourceLimit(_ text: String, into limits: inout ResourceLimits)
+        throws(ConfigurationError)
+    {
         let fix = "write {memory: 512MiB, processors: 0.5, processes: 100}"
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else {
@@ -62,8 +66,8 @@ extension ConfigurationGrammar {
         }
         let isNone = ["none", "-1", "unlimited"].contains(parts[1].lowercased())
         switch parts[0].lowercased() {
-        case "memory": limits.memory = isNone ? 0 : try memoryLimit(parts[1])
-        case "processors", "cpus", "cpu": limits.processors = isNone ? 0 : try processorLimit(parts[1])
+        case "memory": limits.memory = isNone ? 0 : try parseMemoryLimit(parts[1])
+        case "processors", "cpus", "cpu": limits.processors = isNone ? 0 : try parseCPULimit(parts[1])
         case "processes", "pids":
             guard let count = isNone ? 0 : UInt64(parts[1]), count <= Limits.processLimitMaximum else {
                 throw ConfigurationError("\"\(parts[1])\" is not a valid number of processes", fix: fix)
@@ -73,8 +77,8 @@ extension ConfigurationGrammar {
         }
     }
 
-    private static func memoryLimit(_ text: String) throws(ConfigurationError) -> UInt64 {
-        guard let bytes = bytes(text), bytes <= 0x1p60 else {
+    private static func parseMemoryLimit(_ text: String) throws(ConfigurationError) -> UInt64 {
+        guard let bytes = parseByteCount(text), bytes <= 0x1p60 else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid memory size", fix: "use a size such as 512MiB")
         }
@@ -88,7 +92,7 @@ extension ConfigurationGrammar {
         return UInt64(bytes)
     }
 
-    private static func processorLimit(_ text: String) throws(ConfigurationError) -> UInt64 {
+    private static func parseCPULimit(_ text: String) throws(ConfigurationError) -> UInt64 {
         let isMilli = text.hasSuffix("m")
         guard let count = Double(isMilli ? String(text.dropLast()) : text), (0...100_000).contains(count)
         else {

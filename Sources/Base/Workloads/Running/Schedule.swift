@@ -40,12 +40,14 @@ package struct Schedule: Hashable, Sendable {
     package typealias ZoneOffset = (_ zone: String?, _ moment: Int64) -> Int64
 
     /// Returns the first scheduled time after `time`, or nil if there is none.
-    package func next(after time: WallTime, _ offset: ZoneOffset) -> WallTime? {
+    package func nextStartTime(after time: WallTime, zoneOffset offset: ZoneOffset) -> WallTime? {
         switch times {
         case nil: return nil
         case .every(let duration)?: return time + duration
         case .line(let line)?:
-            return Schedule.next(line, after: time.seconds) { offset(zone, $0) }.map { WallTime(seconds: $0) }
+            return Schedule.nextMatchingTime(of: line, after: time.seconds) { offset(zone, $0) }.map {
+                WallTime(seconds: $0)
+            }
         }
     }
 
@@ -55,7 +57,7 @@ package struct Schedule: Hashable, Sendable {
     /// Returns whether a scheduled time has passed since `last`, and it isn't too late to start for it.
     package func isDue(since last: WallTime, at now: WallTime, _ offset: ZoneOffset) -> Bool {
         let begin = lateness.map { max(last, now - max($0, Schedule.moment)) } ?? last
-        return next(after: begin, offset).map { $0 <= now } ?? false
+        return nextStartTime(after: begin, zoneOffset: offset).map { $0 <= now } ?? false
     }
 }
 
@@ -66,8 +68,8 @@ extension Schedule {
     /// The largest clock change, in seconds, except when a place moves across the date line.
     private static let change: Int64 = 3 * 3_600
 
-    private static func next(
-        _ line: CronExpression, after time: Int64, _ offset: (Int64) -> Int64
+    private static func nextMatchingTime(
+        of line: CronExpression, after time: Int64, utcOffset offset: (Int64) -> Int64
     ) -> Int64? {
         let ahead = offset(time)
         let local = time + ahead
@@ -78,7 +80,8 @@ extension Schedule {
                 let place = date * day + minute * 60
                 if place - ahead < time - change { continue }
                 if let found, place - ahead > found + change { break }
-                for moment in utcTimes(place, isHourly: line.isHourly, offset) where moment > time {
+                for moment in utcTimes(forLocalTime: place, isHourly: line.isHourly, utcOffset: offset)
+                where moment > time {
                     found = min(found ?? moment, moment)
                 }
             }
@@ -89,7 +92,9 @@ extension Schedule {
 
     /// Returns the UTC times at which local clocks show the local time `place`, all in seconds since 1970. Unless `isHourly`, a
     /// repeated local time counts once, and a skipped one maps to the clock change.
-    private static func utcTimes(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
+    private static func utcTimes(
+        forLocalTime place: Int64, isHourly: Bool, utcOffset offset: (Int64) -> Int64
+    ) -> [Int64] {
         let before = offset(place - day)
         let after = offset(place + day)
         guard before != after else { return [place - before] }
@@ -112,7 +117,9 @@ extension Schedule {
     /// Parses one value of a schedule's config key: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
     ///
     /// - Parameter key: the config key's name. Only `schedule` supports `overlap`.
-    package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {
+    package mutating func parseSetting(_ given: String, forKey key: String = "schedule")
+        throws(ConfigurationError)
+    {
         // Replace the no-break spaces and dashes that word processors insert.
         let text = String(given.map { $0 == "\u{A0}" ? " " : $0 == "–" ? "-" : $0 })
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -122,16 +129,16 @@ extension Schedule {
         // Accept a time zone in front of the expression, as some cron implementations do.
         case "crontz", "tz":
             let words = parts[1].split(separator: " ", maxSplits: 1).map(String.init)
-            zone = try ConfigurationGrammar.timeZone(words[0])
+            zone = try ConfigurationGrammar.validateTimeZoneName(words[0])
             if words.count == 2 { try parseRecurrence(words[1]) }
-        case "zone", "timezone": zone = try ConfigurationGrammar.timeZone(parts[1])
+        case "zone", "timezone": zone = try ConfigurationGrammar.validateTimeZoneName(parts[1])
         case "overlap" where key == "schedule":
             guard let overlap = OverlapPolicy(rawValue: parts[1].lowercased()) else {
                 throw ConfigurationError(
                     "unknown overlap value \(parts[1])", fix: "use forbid, allow or replace")
             }
             self.overlap = overlap
-        case "late": lateness = try ConfigurationGrammar.duration(parts[1])
+        case "late": lateness = try ConfigurationGrammar.parseDuration(parts[1])
         default:
             throw ConfigurationError(
                 "\(key) has no key \(parts[0])",
@@ -149,7 +156,7 @@ extension Schedule {
         }
         let every = "@every"
         if text.lowercased().hasPrefix(every) {
-            let duration = try ConfigurationGrammar.duration(
+            let duration = try ConfigurationGrammar.parseDuration(
                 String(text.dropFirst(every.count).drop { $0 == " " }))
             guard duration >= .seconds(1) else {
                 throw ConfigurationError(
@@ -167,7 +174,7 @@ extension Schedule {
         var fields: [(name: String, value: ConfigurationValue)] = [("at", .text(text))]
         if let zone { fields.append(("zone", .text(zone))) }
         if overlap != .forbid { fields.append(("overlap", .text(overlap.rawValue))) }
-        if let lateness { fields.append(("late", .text(ConfigurationGrammar.spelling(lateness)))) }
+        if let lateness { fields.append(("late", .text(ConfigurationGrammar.formatDuration(lateness)))) }
         guard isSet || fields.count > 1 else { return .text("none") }
         return fields.count == 1 ? .text(text) : .fields(fields)
     }
@@ -175,11 +182,11 @@ extension Schedule {
 
 extension ConfigurationGrammar {
     /// Checks the syntax of a name such as `Europe/Berlin`. Only the host knows whether the zone exists.
-    package static func timeZone(_ text: String) throws(ConfigurationError) -> String {
+    package static func validateTimeZoneName(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         let isName = parts.allSatisfy { part in
             !part.isEmpty && part.utf8.count <= 32
-                && part.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "_+-".utf8.contains($0) }
+                && part.utf8.allSatisfy { NetworkAddressSyntax.isAlphanumeric($0) || "_+-".utf8.contains($0) }
         }
         guard isName, parts.count <= 3 else {
             throw ConfigurationError(
@@ -203,7 +210,7 @@ extension Schedule {
         let fields = try CBORFields(array: item, of: "schedule", atLeast: 4)
         do {
             try parseRecurrence(fields.text(0))
-            zone = try fields[1]?.asText.map(ConfigurationGrammar.timeZone)
+            zone = try fields[1]?.asText.map(ConfigurationGrammar.validateTimeZoneName)
         } catch { throw fields.invalidFieldError() }
         overlap = try fields.enumCase(2)
         if fields[3]?.asUnsigned != nil {

@@ -12,7 +12,7 @@ extension Site {
     private static let lists = ["name", "from", "password", "allow"]
 
     /// Encodes a mapping as a single NUL-separated string, because the table of config keys parses only strings.
-    package static func text(of fields: [(key: String, text: String)]) -> String {
+    package static func encodeFields(_ fields: [(key: String, text: String)]) -> String {
         fields.map { "\0\($0.key)\0\($0.text)" }.joined()
     }
 
@@ -37,7 +37,11 @@ extension Site {
             guard seen.insert(key).inserted || Site.lists.contains(key) else {
                 throw ConfigurationError("a site has several values for \(key)", fix: "keep one of them")
             }
-            if key == "name" { places.insert(try addName(text)) } else { try read(key, text) }
+            if key == "name" {
+                places.insert(try addNameReturningPath(text))
+            } else {
+                try parseSetting(key, text)
+            }
         }
         guard places.count <= 1, places.isSubset(of: [""]) || !seen.contains("path") else {
             throw ConfigurationError(
@@ -52,7 +56,7 @@ extension Site {
     }
 
     /// Adds one of the site's names, and returns the path that follows the name in `text`.
-    private mutating func addName(_ text: String) throws(ConfigurationError) -> String {
+    private mutating func addNameReturningPath(_ text: String) throws(ConfigurationError) -> String {
         var rest = text[...]
         if rest.lowercased().hasPrefix("https://") {
             rest = rest.dropFirst(8)
@@ -77,7 +81,8 @@ extension Site {
             )
         }
         guard
-            name == "*" || NetworkLiteral.isHostName(name.hasPrefix("*.") ? String(name.dropFirst(2)) : name)
+            name == "*"
+                || NetworkAddressSyntax.isHostName(name.hasPrefix("*.") ? String(name.dropFirst(2)) : name)
         else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid site name",
@@ -87,10 +92,10 @@ extension Site {
         }
         names.append(name)
         if text.lowercased().hasPrefix("http://") { plainNames.insert(name) }
-        return try Site.path(String(rest.dropFirst(host.count)))
+        return try Site.parsePathPrefix(String(rest.dropFirst(host.count)))
     }
 
-    private static func path(_ text: String) throws(ConfigurationError) -> String {
+    private static func parsePathPrefix(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/")
         guard text.isEmpty || text.hasPrefix("/") && hasOnlyAllowedCharacters(text, "/-._~@:+,="),
             !parts.contains(".."),
@@ -105,23 +110,23 @@ extension Site {
 
     private static func hasOnlyAllowedCharacters(_ text: some StringProtocol, _ others: String) -> Bool {
         (1...2_048).contains(text.utf8.count)
-            && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || others.utf8.contains($0) }
+            && text.utf8.allSatisfy { NetworkAddressSyntax.isAlphanumeric($0) || others.utf8.contains($0) }
     }
 
-    private mutating func read(_ key: String, _ text: String) throws(ConfigurationError) {
-        func checked(_ isRight: Bool, _ fix: String) throws(ConfigurationError) -> String {
+    private mutating func parseSetting(_ key: String, _ text: String) throws(ConfigurationError) {
+        func requireValidValue(_ isRight: Bool, _ fix: String) throws(ConfigurationError) -> String {
             guard isRight else { throw ConfigurationError("a site's \(key) can't be \"\(text)\"", fix: fix) }
             return text
         }
         let isMail = Site.hasOnlyAllowedCharacters(text, "@.-_+'") && text.split(separator: "@").count == 2
         switch key {
-        case "path": path = try Site.path(text)
-        case "exact": isExact = try ConfigurationGrammar.boolean(text, of: key)
-        case "strip": strips = try ConfigurationGrammar.boolean(text, of: key)
-        case "keep-alive": keepsAlive = try ConfigurationGrammar.boolean(text, of: key)
-        case "port": port = try ConfigurationGrammar.port(text)
-        case "http": httpPort = try ConfigurationGrammar.port(text)
-        case "https": httpsPort = try ConfigurationGrammar.port(text)
+        case "path": path = try Site.parsePathPrefix(text)
+        case "exact": isExact = try ConfigurationGrammar.parseBooleanValue(text, of: key)
+        case "strip": strips = try ConfigurationGrammar.parseBooleanValue(text, of: key)
+        case "keep-alive": keepsAlive = try ConfigurationGrammar.parseBooleanValue(text, of: key)
+        case "port": port = try ConfigurationGrammar.parsePort(text)
+        case "http": httpPort = try ConfigurationGrammar.parsePort(text)
+        case "https": httpsPort = try ConfigurationGrammar.parsePort(text)
         case "from": from.append(try IPNetwork(parsing: text))
         case "password":
             let parts = text.split(separator: ":", maxSplits: 1)
@@ -135,25 +140,27 @@ extension Site {
             passwords.append(text)
         case "login":
             login = text.contains(":") ? text : text + ":4180"
-            _ = try checked(
-                loginCall(in: "default") != nil, "specify the oauth2-proxy workload, such as auth:4180")
-        case "allow": allowed.append(try checked(isMail, "use an email address"))
-        case "email": email = try checked(isMail, "use an email address")
+            _ = try requireValidValue(
+                loginProxyCall(inNamespace: "default") != nil,
+                "specify the oauth2-proxy workload, such as auth:4180")
+        case "allow": allowed.append(try requireValidValue(isMail, "use an email address"))
+        case "email": email = try requireValidValue(isMail, "use an email address")
         case "authority":
-            authority = try checked(
+            authority = try requireValidValue(
                 ["own", "none"].contains(text)
                     || text.hasPrefix("https://") && Site.hasOnlyAllowedCharacters(text, "/-._~:[]%"),
                 "write own, none, or the https:// address of an ACME directory")
         case "dns":
             // Reject the providers `exec` and `manual`, which would run a program on the host or wait for a terminal.
-            dns = try checked(
+            dns = try requireValidValue(
                 Site.hasOnlyAllowedCharacters(text, "-") && !["exec", "manual"].contains(text),
                 "use a provider that lego dnshelp lists, other than exec and manual")
         case "resolver":
-            resolver = try checked(
+            resolver = try requireValidValue(
                 Site.hasOnlyAllowedCharacters(text, "-.:[]"), "write ADDRESS:PORT of a name server")
         case "certificate", "key", "trust":
-            files[key] = try checked(!text.isEmpty && !text.contains("\n"), "write the path of a PEM file")
+            files[key] = try requireValidValue(
+                !text.isEmpty && !text.contains("\n"), "write the path of a PEM file")
         default: variables[try Site.validatedVariableName(key)] = text
         }
     }
@@ -205,7 +212,7 @@ extension Site {
                 "no certificate is valid for every name", fix: "write http://*, or a name")
         }
         for name in names where name.hasPrefix("*.") && dns.isEmpty {
-            guard case .acme = issuer(of: name) else { continue }
+            guard case .acme = certificateSource(forName: name) else { continue }
             return ConfigurationError(
                 "a certificate for \(name) requires a DNS challenge",
                 fix: "add dns: PROVIDER (docs/guides/https.md)")

@@ -63,7 +63,7 @@ package struct Site: Hashable, Sendable {
         "internal", "local", "localhost", "lan", "home", "arpa", "test", "example",
     ]
 
-    package func issuer(of name: String) -> CertificateSource {
+    package func certificateSource(forName name: String) -> CertificateSource {
         if plainNames.contains(name) { return .none }
         if files["certificate"] != nil { return .files }
         switch authority {
@@ -92,15 +92,15 @@ package struct Site: Hashable, Sendable {
     }
 
     /// Returns the workload and port that `login` names, or nil if `login` is empty or malformed.
-    package func loginCall(in namespace: String) -> WorkloadConfiguration.Call? {
+    package func loginProxyCall(inNamespace namespace: String) -> WorkloadConfiguration.CallRule? {
         let parts = login.split(separator: ":").map(String.init)
         guard parts.count == 2, let port = UInt16(parts[1]), port > 0 else { return nil }
         let words = parts[0].split(separator: "/").map(String.init)
         guard let name = words.last, words.count <= 2,
-            let target = try? ConfigurationGrammar.workload(
+            let target = try? ConfigurationGrammar.parseWorkloadName(
                 namespace: words.count == 2 ? words[0] : namespace, name: name)
         else { return nil }
-        return WorkloadConfiguration.Call(target: target, port: port)
+        return WorkloadConfiguration.CallRule(target: target, port: port)
     }
 }
 
@@ -143,7 +143,7 @@ extension Site {
     package var item: CBOR {
         .array([
             .array(fields.map { .array([.text($0.key), .text($0.text)]) }),
-            .members(contents, as: CBOR.text),
+            .textKeyedMap(contents, as: CBOR.text),
         ])
     }
 
@@ -160,7 +160,7 @@ extension Site {
 }
 
 extension ConfigurationKey {
-    static let site = ConfigurationKey.list(
+    static let site = ConfigurationKey.listKey(
         "site", \.placement.sites, form: .sites, .ofKeeping, example: "app.example.com",
         """
         The names at which every host serves the program over HTTPS, with certificates that mesh obtains and \

@@ -26,6 +26,6 @@ package struct Slot: Hashable, Comparable, Sendable, CustomStringConvertible {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "slot")
-        try self.init(fields.workload(0), fields.integer(2))
+        try self.init(fields.workloadName(0), fields.integer(2))
     }
 }

@@ -34,24 +34,26 @@ package struct StartDependency: Hashable, Sendable {
     }
 
     /// Returns a dependency cycle, in which each workload waits for the next and the last for the first, or nil if there is none.
-    package static func dependencyCycle(among needs: [WorkloadName: [StartDependency]]) -> [WorkloadName]? {
+    package static func findDependencyCycle(in needs: [WorkloadName: [StartDependency]]) -> [WorkloadName]? {
         var settled: Set<WorkloadName> = []
         for start in needs.keys.sorted() where !settled.contains(start) {
             // The depth-first search's path from `start`, with each workload's unvisited dependencies.
-            var way: [(name: WorkloadName, rest: [WorkloadName])] = [(start, targets(of: start, in: needs))]
+            var way: [(name: WorkloadName, rest: [WorkloadName])] = [
+                (start, dependencyNames(of: start, in: needs))
+            ]
             while let last = way.indices.last {
                 guard let next = way[last].rest.popLast() else {
                     settled.insert(way.removeLast().name)
                     continue
                 }
                 if let begin = way.firstIndex(where: { $0.name == next }) { return way[begin...].map(\.name) }
-                if !settled.contains(next) { way.append((next, targets(of: next, in: needs))) }
+                if !settled.contains(next) { way.append((next, dependencyNames(of: next, in: needs))) }
             }
         }
         return nil
     }
 
-    private static func targets(of name: WorkloadName, in needs: [WorkloadName: [StartDependency]])
+    private static func dependencyNames(of name: WorkloadName, in needs: [WorkloadName: [StartDependency]])
         -> [WorkloadName]
     {
         (needs[name] ?? []).map(\.workload).sorted(by: >)
@@ -60,7 +62,7 @@ package struct StartDependency: Hashable, Sendable {
 
 extension ConfigurationGrammar {
     /// Parses `db`, `db:healthy` or `shop/db:completed`. Docker's conditions, such as `service_healthy`, are accepted too.
-    package static func startDependency(_ text: String, namespace: String) throws(ConfigurationError)
+    package static func parseStartDependency(_ text: String, namespace: String) throws(ConfigurationError)
         -> StartDependency
     {
         let colon = text.lastIndex(of: ":")
@@ -70,7 +72,7 @@ extension ConfigurationGrammar {
             throw ConfigurationError(
                 "\"\(name)\" is not a valid workload name", fix: "write NAME or NAMESPACE/NAME")
         }
-        let workload = try workload(
+        let workload = try parseWorkloadName(
             namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
         guard let colon else { return StartDependency(workload: workload, condition: .started) }
         let word = text[text.index(after: colon)...].lowercased()
@@ -87,7 +89,8 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a restart policy. Docker's spellings are accepted too.
-    package static func restartPolicy(_ text: String) throws(ConfigurationError) -> WorkloadSpec.RestartPolicy
+    package static func parseRestartPolicy(_ text: String) throws(ConfigurationError)
+        -> WorkloadSpec.RestartPolicy
     {
         switch text.lowercased() {
         case "always", "unless-stopped", "yes", "true": return .always
@@ -110,6 +113,6 @@ extension StartDependency {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "needs", count: 3)
-        try self.init(workload: fields.workload(0), condition: fields.enumCase(2))
+        try self.init(workload: fields.workloadName(0), condition: fields.enumCase(2))
     }
 }

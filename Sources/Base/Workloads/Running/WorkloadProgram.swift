@@ -117,7 +117,8 @@ extension WorkloadProgram.ProgramDependency {
                 "\"\(text)\" is not a valid program dependency", fix: "write NAME, or NAME:completed")
         }
         self.init(
-            name: try ConfigurationGrammar.programName(parts[0]), isCompleted: parts.last == "completed")
+            name: try ConfigurationGrammar.validateProgramName(parts[0]),
+            isCompleted: parts.last == "completed")
     }
 
     var spelling: String { isCompleted ? name + ":completed" : name }
@@ -156,18 +157,18 @@ extension WorkloadProgram {
 
 extension ConfigurationGrammar {
     /// Parses a program in the form of a Procfile line: `worker: python3 worker.py`. A command with shell syntax runs in a shell.
-    static func program(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
+    static func parseProgram(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
         guard let colon = text.firstIndex(of: ":") else {
             throw ConfigurationError("\"\(text)\" has no program name", fix: "write NAME: COMMAND")
         }
-        let command = words(ofCommand: String(text[text.index(after: colon)...]))
+        let command = commandArguments(from: String(text[text.index(after: colon)...]))
         guard !command.isEmpty else {
             throw ConfigurationError("\"\(text)\" has no command", fix: "write NAME: COMMAND")
         }
-        return WorkloadProgram(name: try programName(String(text[..<colon])), command: command)
+        return WorkloadProgram(name: try validateProgramName(String(text[..<colon])), command: command)
     }
 
-    package static func programName(_ text: String) throws(ConfigurationError) -> String {
+    package static func validateProgramName(_ text: String) throws(ConfigurationError) -> String {
         let isLabel =
             !text.isEmpty && text.utf8.count <= Limits.nameBytesMaximum
             && text.utf8.allSatisfy {
@@ -182,7 +183,7 @@ extension ConfigurationGrammar {
         return text
     }
 
-    package static func words(ofCommand text: String) -> [String] {
+    package static func commandArguments(from text: String) -> [String] {
         let isPlain = !text.contains { "$&|;<>()*?[]~\"'`\\{}#!=\t\n".contains($0) }
         let words = text.split(separator: " ").map(String.init)
         return isPlain ? words : ["/bin/sh", "-c", text]

@@ -12,7 +12,7 @@ extension WorkloadSpec {
 
     /// Returns the part of the spec that every host may read. Only the fields listed here are included, so a new field stays
     /// encrypted unless it is added.
-    package func outline(version: UInt64) -> WorkloadSpec {
+    package func publicOutline(version: UInt64) -> WorkloadSpec {
         var open = WorkloadSpec(
             workload: workload, configuration: WorkloadSpec.outlineText, source: source, directory: "/")
         open.needs = needs
@@ -35,7 +35,7 @@ extension WorkloadSpec {
         )
         open.placement.claims = placement.claims
         open.placement.data.backup = nil
-        open.placement.data.exceptions = DataSettings.ExcludedMounts()
+        open.placement.data.exceptions = VolumeDataSettings.ExcludedMounts()
         // Include the backup destination, because the host that stores the backups may not be allowed to run the workload.
         if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()

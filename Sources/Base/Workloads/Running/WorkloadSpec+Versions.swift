@@ -1,6 +1,6 @@
 // The two version numbers of a spec.
 //
-// Hosts identify an instance's spec by its `version`, which every release computes identically. A new version requires a restart
+// Hosts identify an instance's spec by its `versionHash`, which every release computes identically. A new version requires a restart
 // only if its `launchVersion` differs too. Otherwise running instances adopt it.
 
 import Identity
@@ -11,7 +11,7 @@ extension WorkloadSpec {
     /// hosts of every release have to compute the same number.
     ///
     /// - Parameter turn: the number of times that `mesh restart` was run.
-    package func version(turn: UInt64) -> UInt64 {
+    package func versionHash(restartCount turn: UInt64) -> UInt64 {
         if isOutline { return statedLaunchVersion ?? 0 }
         var spec = self
         spec.placement = PlacementSettings()
@@ -38,7 +38,7 @@ extension WorkloadSpec {
 
     /// A version number that stays the same across spec changes that need no restart. `mesh` derives the number from the spec's
     /// canonical form, and copies it into later specs until a change needs a restart.
-    package var launchVersion: UInt64 { statedLaunchVersion ?? version(turn: 0) }
+    package var launchVersion: UInt64 { statedLaunchVersion ?? versionHash(restartCount: 0) }
 
     /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.
     package var decodedConfiguration: WorkloadConfiguration? {

@@ -38,9 +38,9 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The schedule on which the workload is started. Without one, it runs continuously.
     @Boxed package var schedule = Schedule()
     /// The condition under which callers can reach the workload.
-    @Boxed package var readiness: Readiness?
+    @Boxed package var readiness: ReadinessSource?
     /// The health and readiness checks of the programs that have their own.
-    package var checks: [ProgramChecks] = []
+    package var checks: [ProgramHealthChecks] = []
     /// The number of instances, and the hosts on which they may run.
     @Boxed package var placement = PlacementSettings()
     /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`: named volumes, and those that back other mounts
@@ -73,7 +73,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var hasPrivateAddresses = false
     /// The ports that each host's gateway opens for the workload. They are stored outside the config, and aren't part of the
     /// spec's version.
-    package var published: [Publication] = []
+    package var published: [PortPublication] = []
     /// The labels for mesh's Docker API, each as `NAME=value`; empty in projects that don't use that API. They aren't part of the
     /// spec's version.
     package var labels: [String] = []
@@ -82,9 +82,9 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The settings for running as a job. This property and the next three aren't part of the spec's version.
     package var job = JobSettings()
     /// The archive of the files that were applied; nil in specs of earlier releases.
-    package var appliedSource: AppliedSource?
+    package var appliedSource: AppliedFilesArchive?
     /// The origin of each image, keyed by its full name. Images that an earlier release has pulled have none.
-    package var imageOrigins: [String: ImageOrigin] = [:]
+    package var imageOrigins: [String: MultiPlatformImageInfo] = [:]
     /// The config key `init`, for programs in images. Nil for a service that an earlier release created; such a service keeps
     /// running under an init process.
     package var hasInit: Bool?
@@ -95,7 +95,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// the spec's version.
     @Boxed package var composeOrigin: ComposeOrigin?
     /// The user's files from which `files` were read. They aren't part of the spec's version.
-    package var fileOrigins: [FileOrigin] = []
+    package var fileOrigins: [EmbeddedFileSource] = []
 
     package var runsAsProcessOne: Bool { hasInit == false }
 
@@ -173,7 +173,7 @@ extension WorkloadSpec {
         if !mounts.isEmpty { fields.known[Key.mounts] = .array(mounts.map(\.item)) }
         if job != JobSettings() { fields.known[Key.job] = job.item }
         fields.known[Key.appliedSource] = appliedSource?.item
-        if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .members(imageOrigins, as: \.item) }
+        if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .textKeyedMap(imageOrigins, as: \.item) }
         fields.known[Key.hasInit] = hasInit.map { .bool($0) }
         fields.known[Key.addressing] = addressing?.item
         fields.known[Key.composeOrigin] = composeOrigin?.item
@@ -238,13 +238,13 @@ extension WorkloadSpec {
             networks = try fields.optionalArray(Key.networks, "networks").map(NetworkMembership.init)
             if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }
-            if let item = fields[Key.readiness] { readiness = try Readiness(item) }
-            checks = try fields.optionalArray(Key.checks, "checks").map(ProgramChecks.init)
+            if let item = fields[Key.readiness] { readiness = try ReadinessSource(item) }
+            checks = try fields.optionalArray(Key.checks, "checks").map(ProgramHealthChecks.init)
             if fields.has(Key.volumes) { volumes = try fields.texts(Key.volumes, "volumes") }
             mounts = try fields.optionalArray(Key.mounts, "mounts").map(Mount.init)
             if let item = fields[Key.job] { job = try JobSettings(item) }
-            if let item = fields[Key.appliedSource] { appliedSource = try AppliedSource(item) }
-            imageOrigins = fields.parsableMembers(Key.imageOrigins) { try? ImageOrigin($0) }
+            if let item = fields[Key.appliedSource] { appliedSource = try AppliedFilesArchive(item) }
+            imageOrigins = fields.parsableMapEntries(Key.imageOrigins) { try? MultiPlatformImageInfo($0) }
             if fields.has(Key.hasInit) { hasInit = fields.isTrue(Key.hasInit) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
@@ -252,14 +252,15 @@ extension WorkloadSpec {
             needsWideSyntax = paths.contains(Self.wideSyntaxPath)
             paths.removeAll { $0 == Self.httpPortsPath || $0 == Self.wideSyntaxPath }
             files = try fields.optionalArray(Key.files, "files").map(EmbeddedFile.init)
-            published = try fields.optionalArray(Key.published, "published").map(Publication.init)
+            published = try fields.optionalArray(Key.published, "published").map(PortPublication.init)
             for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)
             where index < published.count {
                 published[Int(index)].isOnOwnHost = true
             }
             if let item = fields[Key.addressing] { addressing = try InstanceAddressing(item) }
             if let item = fields[Key.composeOrigin] { composeOrigin = try ComposeOrigin(item) }
-            fileOrigins = try fields.optionalArray(Key.fileOrigins, "file origins").map(FileOrigin.init)
+            fileOrigins = try fields.optionalArray(Key.fileOrigins, "file origins").map(
+                EmbeddedFileSource.init)
             compiled = fields[Key.compiled]?.asBytes ?? []
             if fields.has(Key.programs) { programs = try fields.texts(Key.programs, "programs") }
             statedLaunchVersion = fields[Key.launchVersion]?.asUnsigned

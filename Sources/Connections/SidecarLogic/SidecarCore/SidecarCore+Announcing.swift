@@ -20,7 +20,7 @@ extension SidecarCore {
             initializeAddresses(in: credential.bundle.id)
             setUpCallees()
             if configuration.hasState {
-                effects.append(.listen(ranges.own.stateEndpoint.address, MeshRange.statePort))
+                effects.append(.listen(ranges.own.stateEndpoint.address, VirtualAddressRange.statePort))
             }
             if wantsIPv6 { enableIPv6() }
             allowLiteralEgressAddresses()
@@ -45,7 +45,7 @@ extension SidecarCore {
             restoredAddresses.own = configuration.workload
             addresses = restoredAddresses
         } else {
-            addresses = VirtualAddresses(domain: domain, own: configuration.workload, range: ranges.own)
+            addresses = VirtualAddressTable(domain: domain, own: configuration.workload, range: ranges.own)
             persistAddresses()
         }
         addresses?.alias = ranges.alias

@@ -57,7 +57,7 @@ extension SidecarCore {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
         for rule in configuration.publishes {
-            guard let namespace = rule.namespace(own: configuration.workload) else { continue }
+            guard let namespace = rule.peerNamespace(ownWorkload: configuration.workload) else { continue }
             wanted[TopicID(name: TopicName.channels(namespace), key: credential.discoveryKey)] = namespace
         }
         let known = channels.topics
@@ -102,7 +102,9 @@ extension SidecarCore {
         else {
             return false
         }
-        let rules = configuration.publishes.filter { $0.applies(workload, own: configuration.workload) }
+        let rules = configuration.publishes.filter {
+            $0.applies(toPeer: workload, ownWorkload: configuration.workload)
+        }
         return !rules.isEmpty && provider.announcement.maySubscribe(rules, key: key)
     }
 
@@ -314,7 +316,8 @@ extension SidecarCore {
     ) {
         guard let workload = links[link]?.peer?.workload else { return }
         record(
-            .denied, direction: direction, port: MeshRange.statePort, workload: workload, link: link,
+            .denied, direction: direction, port: VirtualAddressRange.statePort, workload: workload,
+            link: link,
             flow: nil,
             source: nil, destination: nil, rule: decision.rule, isAllowed: false, reason: decision.reason,
             permit: nil, since: now.monotonic)
@@ -389,7 +392,7 @@ extension ServicePort {
     package var isChannelPort: Bool { self == .channels }
 
     /// The port as shown in flow records.
-    var portForRecords: ServicePort { isChannelPort ? MeshRange.statePort : self }
+    var portForRecords: ServicePort { isChannelPort ? VirtualAddressRange.statePort : self }
 }
 
 extension Limits {

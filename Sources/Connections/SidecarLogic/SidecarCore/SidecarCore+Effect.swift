@@ -24,7 +24,7 @@ extension SidecarCore {
         case persistPolicy([UInt8])
         /// Send a policy message to the node. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
-        case answer(QueryID, NameAnswer)
+        case answer(DNSQueryID, NameServiceAnswer)
         /// Resolve a name that `egress` permits with the host's resolver, and reply with `lookedUp`.
         case lookUp(String)
         /// Open, or close, the workload's listener for a peer's virtual address. Opening one twice is fine.

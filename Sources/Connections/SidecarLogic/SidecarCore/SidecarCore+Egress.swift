@@ -10,7 +10,7 @@ extension SidecarCore {
 
     /// Handles a DNS query for a name outside the mesh. The user-space stack supports only IPv4, so an AAAA
     /// query gets no addresses, but still learns whether the name exists.
-    mutating func handleExternalQuery(_ query: QueryID, _ question: NameQuestion) {
+    mutating func handleExternalQuery(_ query: DNSQueryID, _ question: NameServiceQuery) {
         let host = question.name
         if !egress.mayQueryRecords(host) { recordRefusal(name: question) }
         switch question.kind {
@@ -30,11 +30,11 @@ extension SidecarCore {
 
     /// Whether an address is in one of the mesh's ranges, as this workload sees them.
     func isInMesh(_ address: IPAddress) -> Bool {
-        address.isIPv4 ? ranges.contains(address) : addresses?.v4(of: address) != nil
+        address.isIPv4 ? ranges.contains(address) : addresses?.ipv4Address(for: address) != nil
     }
 
     /// Returns the answer to a reverse DNS query for an address outside the mesh.
-    func reverseAnswer(_ question: NameQuestion, about address: IPAddress) -> NameAnswer {
+    func reverseAnswer(_ question: NameServiceQuery, about address: IPAddress) -> NameServiceAnswer {
         let scopes: Set<AddressScope> = egress.reverseScopes(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
         // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
@@ -63,7 +63,7 @@ extension SidecarCore {
         }
         // Record a refusal for a single-label name that doesn't exist and isn't in `egress`. The program may have meant a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
-            recordRefusal(name: NameQuestion(kind: .a, name: host))
+            recordRefusal(name: NameServiceQuery(kind: .a, name: host))
         }
         let inward = addresses.filter { !egress.allowsResolving(host, to: $0) }
         if egress.isListed(host) {
@@ -73,7 +73,7 @@ extension SidecarCore {
             recordRefusal(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
         }
         for question in waiting {
-            let answer: NameAnswer =
+            let answer: NameServiceAnswer =
                 switch result {
                 case .failure: .serverFailure
                 case .noSuchName: .nameError

@@ -12,7 +12,7 @@ extension SidecarCore {
         _ id: FlowHandle, _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol
     ) {
         let port = ServicePort(destination.port, flowProtocol)
-        guard !isStopping, let address = addresses?.v4(of: destination.address),
+        guard !isStopping, let address = addresses?.ipv4Address(for: destination.address),
             let name = addresses?.workload(at: address),
             callees[name] != nil
         else { return effects.append(.cut(id, .policy)) }
@@ -126,7 +126,7 @@ extension SidecarCore {
         }
         let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.permit(for: decision), let own = ownAddress,
-            let (shared, isNew) = addresses?.assign(peer: peer.workload)
+            let (shared, isNew) = addresses?.assignAddress(toPeer: peer.workload)
         else { return deny(stream, open, decision, on: link) }
         if isNew { persistAddresses() }
         if callers[peer.workload] == nil { callers[peer.workload] = shared }
@@ -145,7 +145,7 @@ extension SidecarCore {
         awaitAcceptance(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
-            IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: address)), open.sourcePort)
+            IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: address)), open.sourcePort)
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 

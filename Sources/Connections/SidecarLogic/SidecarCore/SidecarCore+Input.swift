@@ -40,7 +40,7 @@ extension SidecarCore {
         case tombstone([UInt8])
         /// A callback request, with the issuer key ID and the endpoints of the caller's host.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-        case nameQuery(QueryID, NameQuestion)
+        case nameQuery(DNSQueryID, NameServiceQuery)
         /// The operator requests a session with a callee, as if the workload had looked up the callee's name.
         case wanted(WorkloadName)
         /// The workload connected to a listener, or sent the first datagram of an association.
@@ -48,11 +48,11 @@ extension SidecarCore {
         indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
         /// The I/O layer reports every connection attempt that finds no listener.
         case seesRefusedDials
-        case dialRefused(RefusedDial)
+        case dialRefused(RefusedConnection)
         /// The workload has sent an ICMP echo request to this address.
         case pinged(IPAddress)
         /// A connection attempt or datagram found no listener, and is paused until the core emits `releaseDial`.
-        case dialHeld(HeldDialID, RefusedDial)
+        case dialHeld(HeldDialID, RefusedConnection)
         /// A session's peer has reauthenticated with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
         /// The link was closed or a dial failed. `detail` is text for the log.
@@ -99,7 +99,7 @@ extension SidecarCore {
         case requestRevoked(FlowHandle)
         indirect case balancing(BalancingInput)
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
-        indirect case clientCame(FlowHandle, Endpoint, by: Publication)
+        indirect case clientCame(FlowHandle, Endpoint, by: PortPublication)
         /// The program is about to be stopped and replaced by another instance.
         case leaving
         /// The program has exited. Its open flows continue until `stop`.

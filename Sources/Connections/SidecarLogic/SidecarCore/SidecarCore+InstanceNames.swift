@@ -14,9 +14,9 @@ extension SidecarCore {
     mutating func assignInstanceAddress(in domain: TrustDomainID) {
         guard let tag = statement?.tag else { return }
         let name: WorkloadName = configuration.workload
-        ownInstanceAddress = VirtualAddresses.preferredAddress(
+        ownInstanceAddress = VirtualAddressTable.preferredAddress(
             name, instance: tag, domain: domain, in: ranges.own)
-        _ = addresses?.assign(name, instance: tag)
+        _ = addresses?.assignAddress(to: name, instance: tag)
         // Unreserve the workload's shared address, so that it can refer to the other instances of this workload.
         addresses?.own = nil
     }
@@ -24,8 +24,9 @@ extension SidecarCore {
     /// Assigns and returns the virtual address of another instance. Returns nil if there is no tag, or if the address is taken.
     /// This instance's predecessor has the same tag as this instance, and therefore gets nil.
     @discardableResult
-    mutating func address(of tag: InstanceTag?, of name: WorkloadName) -> UInt32? {
-        guard let tag, let address = addresses?.assign(name, instance: tag), address != ownInstanceAddress
+    mutating func address(of tag: InstanceAddressTag?, of name: WorkloadName) -> UInt32? {
+        guard let tag, let address = addresses?.assignAddress(to: name, instance: tag),
+            address != ownInstanceAddress
         else { return nil }
         if callees[name]?.routes.subsets[.instance(tag)] == nil {
             callees[name]?.routes.subsets[.instance(tag)] = SubsetRoute(address: address, isWanted: false)
@@ -41,10 +42,10 @@ extension SidecarCore {
     }
 
     /// Returns the tags of the callee's instances that accept flows or are expected to.
-    private func liveTags(of name: WorkloadName) -> [InstanceTag] {
+    private func liveTags(of name: WorkloadName) -> [InstanceAddressTag] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: AnnouncedInstance] = callee.providers
-        var tags: Set<InstanceTag> = []
+        var tags: Set<InstanceAddressTag> = []
         for id in callee.sessions {
             guard let link = links[id], let tag = link.route.statement?.tag else { continue }
             if let instance = link.session?.certificate.instance { providers[instance] = nil }
@@ -60,7 +61,9 @@ extension SidecarCore {
         return tags.sorted()
     }
 
-    private mutating func activateInstanceAddress(of tag: InstanceTag, of name: WorkloadName) -> UInt32? {
+    private mutating func activateInstanceAddress(of tag: InstanceAddressTag, of name: WorkloadName)
+        -> UInt32?
+    {
         guard let address = address(of: tag, of: name) else { return nil }
         startUsingSubset(.instance(tag), of: name)
         return address
@@ -70,32 +73,34 @@ extension SidecarCore {
 
     /// Parses a DNS name as an instance name or an instance list, after it has matched no workload and no `egress` entry. Returns
     /// nil for an external name.
-    func instanceQuery(_ asked: String, _ query: QueryID) -> (
+    func instanceQuery(_ asked: String, _ query: DNSQueryID) -> (
         name: WorkloadName, subject: PendingNameQuery.Subject
     )? {
         let namespace: String = configuration.workload.namespace
-        if asked.hasPrefix(MeshNames.listPrefix) {
-            let rest: String = fullName(String(asked.dropFirst(MeshNames.listPrefix.count)), query)
-            guard case .workload(let name) = MeshNames.parse(rest, namespace: namespace),
+        if asked.hasPrefix(MeshDNSNames.listPrefix) {
+            let rest: String = fullName(String(asked.dropFirst(MeshDNSNames.listPrefix.count)), query)
+            guard case .workload(let name) = MeshDNSNames.parse(rest, namespace: namespace),
                 isKnownWorkload(name)
             else {
                 return nil
             }
             return (name, .list)
         }
-        for (name, label, hasProject) in MeshNames.instances(called: asked, namespace: namespace)
+        for (name, label, hasProject) in MeshDNSNames.candidateInstances(
+            forHostName: asked, namespace: namespace)
         where isKnownWorkload(name) {
             // Match only known labels, or numbers in a name with a project prefix. A name like `db-backup` may be a machine on
             // the local network, whose lookup must not wait for `db`.
             let isKnown: Bool =
-                addresses?.tag(of: name, label: label) != nil || hasProject && UInt16(label) != nil
+                addresses?.latestInstanceTag(of: name, label: label) != nil
+                || hasProject && UInt16(label) != nil
             if isKnown { return (name, .instance(label, otherwise: asked)) }
         }
         return nil
     }
 
     /// Returns the addresses of all instances: this one first, then the others in rotating order.
-    mutating func instanceAddresses(of name: WorkloadName, _ query: QueryID) -> [UInt32] {
+    mutating func instanceAddresses(of name: WorkloadName, _ query: DNSQueryID) -> [UInt32] {
         let others: [UInt32] = liveTags(of: name).compactMap { activateInstanceAddress(of: $0, of: name) }
         let first: Int = others.isEmpty ? 0 : rotationIndex(of: query, among: others.count)
         let own: UInt32? = name == configuration.workload ? ownInstanceAddress : nil
@@ -107,7 +112,9 @@ extension SidecarCore {
     func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
-        return callees[name]?.sessions.contains { links[$0]?.route.statement?.isListed(by: asked) == true }
+        return callees[name]?.sessions.contains {
+            links[$0]?.route.statement?.isInstanceListName(asked) == true
+        }
             ?? false
     }
 
@@ -115,14 +122,14 @@ extension SidecarCore {
     /// has the label 1.
     mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
-        let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
-        if let tag = live ?? addresses?.tag(of: name, label: label) {
+        let live: InstanceAddressTag? = liveTags(of: name).first { $0.label == label }
+        if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
             guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
             // Return the loopback address if the calling workload appeared at one. Programs often follow a reverse lookup with a
             // forward lookup, and compare the addresses.
             let isLocal: Bool =
-                callees[name] == nil && callers[name].map(VirtualAddresses.isLoopbackSourceAddress) == true
-            return isLocal ? VirtualAddresses.loopbackSourceAddress(of: address) : address
+                callees[name] == nil && callers[name].map(VirtualAddressTable.isLoopbackSourceAddress) == true
+            return isLocal ? VirtualAddressTable.loopbackSourceAddress(of: address) : address
         }
         guard label == "1", let callee = callees[name],
             max(callee.providers.count, callee.sessions.count) > 0,

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func handleNameQuery(_ query: QueryID, _ question: NameQuestion) {
+    mutating func handleNameQuery(_ query: DNSQueryID, _ question: NameServiceQuery) {
         let namespace = configuration.workload.namespace
         if question.type == DNSQuestion.services {
             let places = services(called: question.name)
@@ -16,11 +16,11 @@ extension SidecarCore {
         let spoken: String = question.name
         var question = question
         question.name = fullName(question.name, query)
-        if configuration.hasState, question.name == MeshNames.state {
-            let address = NameAnswer.address(ranges.own.stateEndpoint.address)
+        if configuration.hasState, question.name == MeshDNSNames.state {
+            let address = NameServiceAnswer.address(ranges.own.stateEndpoint.address)
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
-        switch MeshNames.parse(question.name, namespace: namespace) {
+        switch MeshDNSNames.parse(question.name, namespace: namespace) {
         case .workload(let name): handleNameQuery(query, question, about: name, .workload(spoken))
         case .version(let name, let version): handleNameQuery(query, question, about: name, .version(version))
         case .instance(let name, let label):
@@ -32,7 +32,7 @@ extension SidecarCore {
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
             if configuration.hasState, address == ranges.own.stateEndpoint.address {
-                return effects.append(.answer(query, .pointer(MeshNames.state)))
+                return effects.append(.answer(query, .pointer(MeshDNSNames.state)))
             }
             effects.append(.answer(query, reverseLookupAnswer(to: address)))
         case .outside:
@@ -43,37 +43,39 @@ extension SidecarCore {
         }
     }
 
-    private mutating func reverseLookupAnswer(to address: IPAddress) -> NameAnswer {
-        guard let asked = addresses?.v4(of: address), let workload = addresses?.workload(at: asked) else {
+    private mutating func reverseLookupAnswer(to address: IPAddress) -> NameServiceAnswer {
+        guard let asked = addresses?.ipv4Address(for: address), let workload = addresses?.workload(at: asked)
+        else {
             return .nameError
         }
-        let tag: InstanceTag? = addresses?.instance(at: asked)
+        let tag: InstanceAddressTag? = addresses?.instanceTag(at: asked)
         // Remember whether the mesh address or its loopback form was queried. Programs often follow a reverse lookup with a
         // forward lookup, and compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
-                tag != nil && VirtualAddresses.isLoopbackSourceAddress(asked)
-                ? VirtualAddresses.loopbackSourceAddress(of: own) : own
+                tag != nil && VirtualAddressTable.isLoopbackSourceAddress(asked)
+                ? VirtualAddressTable.loopbackSourceAddress(of: own) : own
         }
         return .pointer(
-            MeshNames.dnsName(
+            MeshDNSNames.dnsName(
                 workload, version: addresses?.version(at: asked), instance: tag?.label,
                 namespace: configuration.workload.namespace))
     }
 
     /// Expands a short name. An alias in `names` becomes its target, and `db` becomes `db.mesh` if that is a known workload.
     /// Otherwise, the host's search list is tried for a name that `egress` lists. Any other name is returned unchanged.
-    func fullName(_ name: String, _ query: QueryID) -> String {
+    func fullName(_ name: String, _ query: DNSQueryID) -> String {
         switch target(of: name, query) {
         case .workload(let workload):
-            return MeshNames.dnsName(workload, namespace: configuration.workload.namespace)
+            return MeshDNSNames.dnsName(workload, namespace: configuration.workload.namespace)
         case .host(let host): return host
         case .address, .service, nil: break
         }
         guard !name.contains("."), !egress.isListed(name) else { return name }
         let full = name + ".mesh"
-        if configuration.hasState, full == MeshNames.state { return full }
-        if case .workload(let workload) = MeshNames.parse(full, namespace: configuration.workload.namespace),
+        if configuration.hasState, full == MeshDNSNames.state { return full }
+        if case .workload(let workload) = MeshDNSNames.parse(
+            full, namespace: configuration.workload.namespace),
             isKnownWorkload(workload)
         {
             return full
@@ -82,7 +84,7 @@ extension SidecarCore {
     }
 
     /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
-    private func target(of name: String, _ query: QueryID) -> NameAlias.Target? {
+    private func target(of name: String, _ query: DNSQueryID) -> NameAlias.Target? {
         let known = configuration.names.filter { $0.name == name }.map(\.target)
         guard known.count > 1 else { return known.first }
         let open = known.filter { target in
@@ -95,13 +97,13 @@ extension SidecarCore {
 
     /// Returns an index below `count` for round-robin answers. The query number is hashed, because alternating A and AAAA queries
     /// would otherwise skip every other index.
-    func rotationIndex(of query: QueryID, among count: Int) -> Int {
+    func rotationIndex(of query: DNSQueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
     /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the addresses of this workload and of the members that
     /// have open ports. Returns nil for other names, for queries that get no address, or if no member is known yet.
-    private func addresses(ofGroup question: NameQuestion, _ query: QueryID) -> NameAnswer? {
+    private func addresses(ofGroup question: NameServiceQuery, _ query: DNSQueryID) -> NameServiceAnswer? {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
         guard question.kind == .a || wantsV6, targets.count > 1, let addresses else { return nil }
@@ -113,17 +115,19 @@ extension SidecarCore {
             let isOwn: Bool = name == configuration.workload
             guard let address = isOwn ? ownAddress?.v4 : addresses.address(of: name) else { continue }
             found.append(
-                wantsV6 ? VirtualAddresses.v6(of: address, domain: addresses.domain) : IPAddress(v4: address))
+                wantsV6
+                    ? VirtualAddressTable.ipv6Address(for: address, domain: addresses.domain)
+                    : IPAddress(v4: address))
         }
         guard !found.isEmpty else { return nil }
         let first = rotationIndex(of: query, among: found.count)
         return .addresses(Array(found[first...] + found[..<first]))
     }
 
-    private func services(called name: String) -> [ServiceTarget] {
+    private func services(called name: String) -> [SRVTarget] {
         configuration.names.compactMap { known in
             guard known.name == name, case .service(let host, let port) = known.target else { return nil }
-            return ServiceTarget(host: host, port: port)
+            return SRVTarget(host: host, port: port)
         }
     }
 
@@ -132,7 +136,7 @@ extension SidecarCore {
     }
 
     private mutating func handleNameQuery(
-        _ query: QueryID, _ question: NameQuestion, about name: WorkloadName,
+        _ query: DNSQueryID, _ question: NameServiceQuery, about name: WorkloadName,
         _ subject: PendingNameQuery.Subject
     ) {
         guard isKnownWorkload(name) else {
@@ -161,7 +165,7 @@ extension SidecarCore {
         startUsingCallee(name)
     }
 
-    private mutating func answer(_ query: QueryID, _ held: PendingNameQuery) {
+    private mutating func answer(_ query: DNSQueryID, _ held: PendingNameQuery) {
         let name: WorkloadName = held.name
         var found: [UInt32] = []
         switch held.subject {
@@ -180,7 +184,7 @@ extension SidecarCore {
             guard let address = address(ofInstance: label, of: name) else {
                 guard let otherwise else { return effects.append(.answer(query, .nameError)) }
                 return handleExternalQuery(
-                    query, NameQuestion(kind: held.wantsV6 ? .aaaa : .a, name: otherwise))
+                    query, NameServiceQuery(kind: held.wantsV6 ? .aaaa : .a, name: otherwise))
             }
             found = [address]
         }
@@ -189,7 +193,7 @@ extension SidecarCore {
             return effects.append(.answer(query, .serverFailure))
         }
         let all: [IPAddress] = found.map {
-            held.wantsV6 ? VirtualAddresses.v6(of: $0, domain: domain) : IPAddress(v4: $0)
+            held.wantsV6 ? VirtualAddressTable.ipv6Address(for: $0, domain: domain) : IPAddress(v4: $0)
         }
         effects.append(.answer(query, all.count == 1 ? .address(all[0]) : .addresses(all)))
     }
@@ -214,7 +218,7 @@ extension SidecarCore {
     }
 
     /// Answers a delayed DNS query when its timeout expires, even if the address has no listener yet.
-    mutating func handleNameQueryTimeout(_ query: QueryID) {
+    mutating func handleNameQueryTimeout(_ query: DNSQueryID) {
         guard let held = queries.removeValue(forKey: query) else { return }
         callees[held.name]?.queries.removeAll { $0 == query }
         answer(query, held)
@@ -237,7 +241,7 @@ extension SidecarCore {
     ) {
         guard open != wanted else { return }
         var all: [IPAddress] = [IPAddress(v4: address)]
-        if let alias = ranges.alias { all.append(IPAddress(v4: alias.counterpart(of: address))) }
+        if let alias = ranges.alias { all.append(IPAddress(v4: alias.addressWithSameOffset(as: address))) }
         if let twin = ipv6Equivalent(of: all[0]) { all.append(twin) }
         for address in all {
             for port in open.subtracting(wanted).sorted() { effects.append(.unlisten(address, port)) }
@@ -247,13 +251,14 @@ extension SidecarCore {
 
     /// Returns whether `address` belongs to a workload listed in `calls`.
     package func isCallee(at address: IPAddress) -> Bool {
-        addresses?.v4(of: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] } != nil
+        addresses?.ipv4Address(for: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] }
+            != nil
     }
 
     /// Returns the IPv6 equivalent of a virtual address, or nil if the datapath has no IPv6.
     package func ipv6Equivalent(of address: IPAddress) -> IPAddress? {
         guard hasIPv6, let domain = addresses?.domain, let number = address.v4 else { return nil }
-        return VirtualAddresses.v6(of: number, domain: domain)
+        return VirtualAddressTable.ipv6Address(for: number, domain: domain)
     }
 
     /// Enables IPv6, and opens an IPv6 listener for each existing listener.
@@ -263,7 +268,7 @@ extension SidecarCore {
         for name in callees.keys.sorted() {
             guard let callee = callees[name] else { continue }
             for (address, ports) in listeners(of: callee) {
-                let twin: IPAddress = VirtualAddresses.v6(of: address, domain: addresses.domain)
+                let twin: IPAddress = VirtualAddressTable.ipv6Address(for: address, domain: addresses.domain)
                 for port in ports.sorted() { effects.append(.listen(twin, port)) }
             }
         }
@@ -289,7 +294,7 @@ extension SidecarCore {
         guard addresses != nil else { return }
         var hasNew = false
         for (name, interest) in calledPorts where callees[name] == nil {
-            guard let (address, isNew) = addresses?.assign(peer: name) else { continue }
+            guard let (address, isNew) = addresses?.assignAddress(toPeer: name) else { continue }
             hasNew = hasNew || isNew
             callees[name] = Callee(interest: interest, address: address)
         }

@@ -9,7 +9,7 @@ import Workloads
 extension SidecarCore {
     /// Whether an echo request to this address may pass.
     package func allowsPing(to address: IPAddress) -> Bool {
-        guard let number = addresses?.v4(of: address),
+        guard let number = addresses?.ipv4Address(for: address),
             ranges.own.isDialableAddress(IPv4Address(number: number))
         else {
             return true
@@ -28,7 +28,7 @@ extension SidecarCore {
 
     /// Discovers the callee and probes its sessions, so that later echo requests reflect its state.
     mutating func handlePing(_ address: IPAddress) {
-        guard !isStopping, let number = addresses?.v4(of: address),
+        guard !isStopping, let number = addresses?.ipv4Address(for: address),
             let name = addresses?.workload(at: number),
             let callee = callees[name]
         else { return }

@@ -30,7 +30,7 @@ extension SidecarCore {
     }
 
     /// Handles a client of a published port that forwards to a callee, as an ordinary outbound flow.
-    mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: Publication) {
+    mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: PortPublication) {
         let decision = portProxyRules.decision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
         guard !isStopping, let name = line.callee, let callee = callees[name] else {
@@ -57,7 +57,9 @@ extension SidecarCore {
         guard let credential else { return nil }
         let own = credential.certificate
         let way =
-            report.callee.map { PortTarget(port: report.port, callee: $0, target: report.port.port) }
+            report.callee.map {
+                PortForwardingTarget(port: report.port, callee: $0, target: report.port.port)
+            }
             ?? portProxyRules.forwardingTarget(of: report.port)
         let callee = way.map {
             SPIFFEIdentity(trustDomain: own.contents.trustDomain, subject: .workload($0.callee)).description

@@ -33,9 +33,9 @@ extension SidecarCore {
         var question: UInt64 = 0
     }
 
-    mutating func handleHeldDial(_ id: HeldDialID, _ dial: RefusedDial) {
+    mutating func handleHeldDial(_ id: HeldDialID, _ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !isStopping, let address = addresses?.v4(of: dial.destination.address) else {
+        guard !isStopping, let address = addresses?.ipv4Address(for: dial.destination.address) else {
             return effects.append(.releaseDial(id))
         }
         if holdDialForInstance(id, at: address) { return }

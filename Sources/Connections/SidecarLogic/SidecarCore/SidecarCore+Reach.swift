@@ -183,7 +183,7 @@ extension SidecarCore {
     mutating func handleCallbackRequest(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
         guard let credential, !isStopping else { return }
         do throws(CallbackRefusal) {
-            guard callbackRateLimit.take(at: now.monotonic) else { throw .tooOften }
+            guard callbackRateLimit.tryTakeToken(at: now.monotonic) else { throw .tooOften }
             let keys = [credential.staticKey] + (previousStaticKey.map { [$0] } ?? [])
             let (request, caller) = try CallbackRequest.opened(
                 sealed, by: keys, trusting: credential.bundle, at: now.wall)
@@ -237,7 +237,7 @@ extension IPAddress {
     var canBelongToRemoteHost: Bool {
         if let v4 {
             let number = IPv4Address(number: v4)
-            return AddressReach(number) != .never && !number.isLinkLocalOrMetadata
+            return EgressAddressClass(number) != .never && !number.isLinkLocalOrMetadata
         }
         return !isLoopback && !(high == 0 && low == 0) && high >> 54 != 0x3FA && high >> 56 != 0xFF
     }

@@ -8,7 +8,7 @@ import Workloads
 
 extension SidecarCore {
     /// Records a query for an external name that `egress` doesn't list.
-    mutating func recordRefusal(name question: NameQuestion) {
+    mutating func recordRefusal(name question: NameServiceQuery) {
         guard question.kind != .ptr else { return }
         recordAttempt(
             tried: question.name, port: ServicePort(0, .tcp), rule: Remedy.noEgress, workload: nil,
@@ -25,30 +25,30 @@ extension SidecarCore {
     }
 
     /// Records a query for a workload that `calls` doesn't list.
-    mutating func recordRefusal(_ name: WorkloadName, _ question: NameQuestion) {
+    mutating func recordRefusal(_ name: WorkloadName, _ question: NameServiceQuery) {
         recordAttempt(
-            tried: MeshNames.dnsName(name, namespace: configuration.workload.namespace),
+            tried: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
             port: ServicePort(0, .tcp), rule: authorizer.configurationDecision(name, port: 0).rule,
             workload: name,
             isSecondHalf: question.kind == .aaaa)
     }
 
     /// Records a connection or datagram to a virtual address without a listener.
-    mutating func recordRefusal(_ dial: RefusedDial) {
+    mutating func recordRefusal(_ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
         guard !dial.destination.address.isMulticastOrBroadcast else { return recordRefusal(multicast: dial) }
-        guard let address = addresses?.v4(of: dial.destination.address),
+        guard let address = addresses?.ipv4Address(for: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
         let rule = refusalReason(name, port)
         recordAttempt(
-            tried: MeshNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
+            tried: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
-    private mutating func recordRefusal(multicast dial: RefusedDial) {
+    private mutating func recordRefusal(multicast dial: RefusedConnection) {
         // Match IPv6 datagrams to a discovery group by port alone, because programs repeat their IPv4 discovery messages over IPv6.
         let group = MulticastDiscoveryGroup.allCases.first {
             dial.destination.address.isV6

@@ -44,7 +44,7 @@ extension SidecarCore {
         guard let credential, let flow = balancing.connections[connection] else { return }
         let own = credential.certificate
         let callee = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(flow.workload))
-        let name: String = MeshNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
+        let name: String = MeshDNSNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
             source: FlowRecord.Party(
@@ -68,7 +68,7 @@ extension SidecarCore {
         let version: String? = id.flatMap { flows[$0]?.link }.flatMap {
             links[$0]?.session?.certificate.workloadVersion
         }
-        let name: String = MeshNames.dnsName(
+        let name: String = MeshDNSNames.dnsName(
             configuration.workload, namespace: configuration.workload.namespace)
         let reason: CloseReason = if case .failure = refused.refusal { .protocolError } else { .policy }
         let record = FlowRecord(

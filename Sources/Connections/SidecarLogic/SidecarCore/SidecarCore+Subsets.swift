@@ -17,7 +17,7 @@ import Workloads
 extension SidecarCore {
     enum Subset: Hashable, Comparable {
         case version(VersionPrefix)
-        case instance(InstanceTag)
+        case instance(InstanceAddressTag)
         case ownHost
 
         var isVersion: Bool { if case .version = self { true } else { false } }
@@ -38,7 +38,7 @@ extension SidecarCore {
 
     /// Returns the subset that an address represents, or nil for a whole workload's address.
     func subset(at address: UInt32) -> Subset? {
-        addresses?.instance(at: address).map { .instance($0) }
+        addresses?.instanceTag(at: address).map { .instance($0) }
             ?? addresses?.version(at: address).map { .version($0) }
     }
 

@@ -33,7 +33,7 @@ extension SidecarCore {
         guard let callee = callees[name], hasInstance(.version(version), of: name) else { return nil }
         if let known = callee.routes.subsets[.version(version)] { return known.address }
         guard callee.routes.subsets.keys.count(where: \.isVersion) < Limits.versionNamesMaximum,
-            let (address, isNew) = addresses?.assign(name, version: version)
+            let (address, isNew) = addresses?.assignAddress(to: name, version: version)
         else { return nil }
         if isNew { persistAddresses() }
         callees[name]?.routes.subsets[.version(version)] = SubsetRoute(address: address, isWanted: false)

@@ -36,15 +36,15 @@ package struct SidecarCore {
     /// The error of the last failed renewal, or nil if none has failed for the current certificate.
     package internal(set) var renewalProblem: String?
     /// The virtual address ranges. Set before the first certificate arrives.
-    package var ranges = LaunchRanges()
+    package var ranges = LaunchAddressRanges()
     /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
     package var statement: InstanceAddressInfo?
     var ownInstanceAddress: UInt32?
     /// The paused connection attempts that wait for a session with an instance, and the virtual address of each target.
     var instanceDials: [HeldDialID: UInt32] = [:]
-    var addresses: VirtualAddresses?
+    var addresses: VirtualAddressTable?
     /// The virtual address table saved by the previous sidecar process. It is adopted once the trust domain is known.
-    let restoredAddresses: VirtualAddresses?
+    let restoredAddresses: VirtualAddressTable?
     var endpoints = OwnEndpoints()
     var detours = FallbackRelays()
     /// The static key used before the last renewal. It is retained because a callback request may have been encrypted to it.
@@ -71,7 +71,7 @@ package struct SidecarCore {
     var replicaTopic: TopicID?
     var channels = Channels()
     var balancing = Balancing()
-    var queries: [QueryID: PendingNameQuery] = [:]
+    var queries: [DNSQueryID: PendingNameQuery] = [:]
     /// Whether the I/O layer has reported that the datapath supports IPv6, and IPv6 listeners are enabled.
     var hasIPv6 = false
     var wantsIPv6 = false
@@ -138,7 +138,7 @@ package struct SidecarCore {
     var effects: [Effect] = []
 
     enum Timer: Hashable {
-        case query(QueryID)
+        case query(DNSQueryID)
         case wait(FlowHandle)
         case minute(FlowHandle)
         case redial(WorkloadName, InstanceID)
@@ -201,7 +201,7 @@ package struct SidecarCore {
         authorizer = Authorizer(configuration: configuration, gate: gate)
         egress = EgressPolicy(configuration)
         isWithheld = configuration.readiness != nil && incarnation <= 1
-        restoredAddresses = addresses.flatMap { try? VirtualAddresses(canonical: $0) }
+        restoredAddresses = addresses.flatMap { try? VirtualAddressTable(canonical: $0) }
     }
 
     package var configuration: WorkloadConfiguration { authorizer.configuration }
@@ -363,7 +363,7 @@ extension SidecarCore {
         /// Whether initial discovery is over: the instances have sent their verdicts or timed out.
         var isSettled = false
         var listeners: Set<ServicePort> = []
-        var queries: [QueryID] = []
+        var queries: [DNSQueryID] = []
         /// When the oldest pending DNS query arrived.
         var askedAt: MonotonicTime?
         var waiting: [FlowHandle] = []
@@ -486,7 +486,7 @@ extension SidecarCore {
         var since: MonotonicTime
         var route = FlowRoute()
         /// The `publish` entry that the client connected through, or nil for the program's own flows.
-        var publication: Publication?
+        var publication: PortPublication?
         /// Whether the caller has marked this inbound flow as coming from an outside client.
         var isMarkedOutside: Bool = false
     }

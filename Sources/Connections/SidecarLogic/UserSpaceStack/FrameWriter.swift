@@ -14,8 +14,8 @@ package struct FrameWriter: Sendable {
     private var identification: UInt16 = 0
 
     package init(
-        workload: HardwareAddress, range: MeshRange = .original,
-        transmissionUnit: Int = StackNetwork.transmissionUnit
+        workload: HardwareAddress, range: VirtualAddressRange = .original,
+        transmissionUnit: Int = EmulatedNetwork.transmissionUnit
     ) {
         self.workload = workload
         gateway = range.gatewayMACAddress
@@ -50,15 +50,15 @@ package struct FrameWriter: Sendable {
         to targetHardware: HardwareAddress, _ target: IPv4Address, ethernetTo: HardwareAddress
     ) -> [UInt8] {
         var frame = ethernet(from: hardware, to: ethernetTo, type: EthernetFrame.arpType, room: 28)
-        frame.append16(1)
-        frame.append16(EthernetFrame.ipv4Type)
+        frame.appendBigEndian16(1)
+        frame.appendBigEndian16(EthernetFrame.ipv4Type)
         frame.append(6)
         frame.append(4)
-        frame.append16(operation)
+        frame.appendBigEndian16(operation)
         append(hardware, to: &frame)
-        frame.append32(address.number)
+        frame.appendBigEndian32(address.number)
         append(targetHardware, to: &frame)
-        frame.append32(target.number)
+        frame.appendBigEndian32(target.number)
         return frame
     }
 
@@ -118,8 +118,8 @@ package struct FrameWriter: Sendable {
         let after: UInt16 = before & ~UInt16(flags.rawValue)
         var sum: UInt32 = UInt32(~frame.uint16(start + 16)) + UInt32(~before) + UInt32(after)
         while sum > 0xFFFF { sum = sum & 0xFFFF + sum >> 16 }
-        copy.put16(after, at: start + 12)
-        copy.put16(~UInt16(sum), at: start + 16)
+        copy.storeBigEndian16(after, at: start + 12)
+        copy.storeBigEndian16(~UInt16(sum), at: start + 16)
         return copy
     }
 
@@ -129,16 +129,16 @@ package struct FrameWriter: Sendable {
     ) -> [UInt8] {
         var segment: [UInt8] = []
         segment.reserveCapacity(TCPSegment.headerCount)
-        segment.append16(tuple.source.port)
-        segment.append16(tuple.destination.port)
-        segment.append32(sequence)
-        segment.append32(acknowledgement)
+        segment.appendBigEndian16(tuple.source.port)
+        segment.appendBigEndian16(tuple.destination.port)
+        segment.appendBigEndian32(sequence)
+        segment.appendBigEndian32(acknowledgement)
         segment.append(5 << 4)
         segment.append(flags.rawValue)
-        segment.append16(window)
-        segment.append32(0)
+        segment.appendBigEndian16(window)
+        segment.appendBigEndian32(0)
         let checksum = FrameWriter.checksum(segment, tuple, .tcp)
-        segment.put16(checksum, at: 16)
+        segment.storeBigEndian16(checksum, at: 16)
         return ipv4(
             tuple.source.address, tuple.destination.address, protocol: FlowProtocol.tcp.rawValue,
             segment[...], toWorkload: toWorkload)
@@ -153,14 +153,14 @@ package struct FrameWriter: Sendable {
         guard data.count <= Limits.datagramBytesMaximum else { return [] }
         var datagram: [UInt8] = []
         datagram.reserveCapacity(count)
-        datagram.append16(tuple.source.port)
-        datagram.append16(tuple.destination.port)
-        datagram.append16(UInt16(count))
-        datagram.append16(0)
+        datagram.appendBigEndian16(tuple.source.port)
+        datagram.appendBigEndian16(tuple.destination.port)
+        datagram.appendBigEndian16(UInt16(count))
+        datagram.appendBigEndian16(0)
         datagram += data
         // A UDP checksum of 0 means "no checksum", so a computed 0 is sent as 0xFFFF, its one's complement equivalent.
         let checksum = FrameWriter.checksum(datagram, tuple, .udp)
-        datagram.put16(checksum == 0 ? 0xFFFF : checksum, at: 6)
+        datagram.storeBigEndian16(checksum == 0 ? 0xFFFF : checksum, at: 6)
         identification &+= 1
         // Round the fragment size down to a multiple of eight, because fragment offsets are in units of eight bytes.
         let most = (transmissionUnit - IPv4Packet.headerCount) & ~7
@@ -199,10 +199,10 @@ package struct FrameWriter: Sendable {
     /// rebuilt, because the datagram is no longer available.
     package func portUnreachable(_ tuple: FourTuple) -> [UInt8] {
         var header: [UInt8] = []
-        header.append16(tuple.source.port)
-        header.append16(tuple.destination.port)
-        header.append16(UInt16(UDPDatagram.headerCount))
-        header.append16(0)
+        header.appendBigEndian16(tuple.source.port)
+        header.appendBigEndian16(tuple.destination.port)
+        header.appendBigEndian16(UInt16(UDPDatagram.headerCount))
+        header.appendBigEndian16(0)
         let original = ipv4(
             tuple.source.address, tuple.destination.address, protocol: FlowProtocol.udp.rawValue,
             header[...], toWorkload: false)
@@ -228,12 +228,12 @@ package struct FrameWriter: Sendable {
         message.reserveCapacity(ICMPMessage.headerCount + data.count)
         message.append(type)
         message.append(code)
-        message.append16(0)
-        message.append32(rest)
+        message.appendBigEndian16(0)
+        message.appendBigEndian32(rest)
         message += data
         var checksum = InternetChecksum()
         checksum.add(message.span.bytes)
-        message.put16(checksum.value, at: 2)
+        message.storeBigEndian16(checksum.value, at: 2)
         return ipv4(source, destination, protocol: IPv4Packet.icmp, message[...], toWorkload: true)
     }
 
@@ -258,18 +258,18 @@ package struct FrameWriter: Sendable {
             room: IPv4Packet.headerCount + payload.count)
         // An unfragmented packet has the "don't fragment" flag, and needs no identification (RFC 6864 §4.1).
         let isWhole = fragment & 0x3FFF == 0
-        frame.append16(0x4500)
-        frame.append16(UInt16(truncatingIfNeeded: IPv4Packet.headerCount + payload.count))
-        frame.append16(isWhole ? 0 : identification)
-        frame.append16(isWhole ? 0x4000 : fragment)
+        frame.appendBigEndian16(0x4500)
+        frame.appendBigEndian16(UInt16(truncatingIfNeeded: IPv4Packet.headerCount + payload.count))
+        frame.appendBigEndian16(isWhole ? 0 : identification)
+        frame.appendBigEndian16(isWhole ? 0x4000 : fragment)
         frame.append(64)
         frame.append(`protocol`)
-        frame.append16(0)
-        frame.append32(source.number)
-        frame.append32(destination.number)
+        frame.appendBigEndian16(0)
+        frame.appendBigEndian32(source.number)
+        frame.appendBigEndian32(destination.number)
         var checksum = InternetChecksum()
         checksum.add(frame.span.bytes.extracting(IPv4Packet.start..<frame.count))
-        frame.put16(checksum.value, at: IPv4Packet.start + 10)
+        frame.storeBigEndian16(checksum.value, at: IPv4Packet.start + 10)
         frame += payload
         return frame
     }
@@ -281,12 +281,12 @@ package struct FrameWriter: Sendable {
         frame.reserveCapacity(EthernetFrame.headerCount + room)
         append(destination, to: &frame)
         append(source, to: &frame)
-        frame.append16(type)
+        frame.appendBigEndian16(type)
         return frame
     }
 
     private func append(_ address: HardwareAddress, to frame: inout [UInt8]) {
-        frame.append16(UInt16(truncatingIfNeeded: address.number >> 32))
-        frame.append32(UInt32(truncatingIfNeeded: address.number))
+        frame.appendBigEndian16(UInt16(truncatingIfNeeded: address.number >> 32))
+        frame.appendBigEndian32(UInt32(truncatingIfNeeded: address.number))
     }
 }

@@ -228,7 +228,8 @@ extension StackGate {
         let isDelivered: Bool =
             closing.withheldEnd.map { $0 == expected }
             ?? (queues.unread == 0 && numbers.stackNext == numbers.workloadExpects
-                && (numbers.hasSlirpSentFIN || Int(numbers.workloadWindow) >= StackNetwork.transmissionUnit))
+                && (numbers.hasSlirpSentFIN
+                    || Int(numbers.workloadWindow) >= EmulatedNetwork.transmissionUnit))
         guard isDelivered || isLate else { return }
         let hasEnd: Bool =
             meshRange.contains(flow.destination.address)

@@ -38,7 +38,7 @@ extension StackGate {
         at now: MonotonicTime
     ) -> Bool {
         let allowance = StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)
-        switch AddressReach(endpoint.address) {
+        switch EgressAddressClass(endpoint.address) {
         case .never: return false
         // An internal address must be listed literally in the config, and such a permission has no expiry. An expiry is accepted
         // only to end an existing permission.
@@ -57,7 +57,7 @@ extension StackGate {
     /// may not be allowed.
     package mutating func allow(_ range: EgressRange, until: MonotonicTime?, at now: MonotonicTime) -> Bool {
         if let address = range.addresses.singleAddress?.v4 {
-            switch AddressReach(IPv4Address(number: address)) {
+            switch EgressAddressClass(IPv4Address(number: address)) {
             case .never: return false
             case .inward where until != nil && ranges[range] == nil: return false
             case .inward, .outward: break
@@ -192,7 +192,7 @@ extension StackGate {
     }
 
     private func refusal(of flow: StackFlow, at now: MonotonicTime) -> EgressReport.Refusal? {
-        if AddressReach(flow.destination.address) == .never { return .forbidden }
+        if EgressAddressClass(flow.destination.address) == .never { return .forbidden }
         guard isAllowed(flow, at: now) else { return .notAllowed }
         let hasAssociation =
             flow.flowProtocol == .tcp || associationCount < Limits.stackAssociationsMaximum
@@ -256,8 +256,8 @@ extension StackGate {
 
     private mutating func evictIdleAssociations(at now: MonotonicTime, effects: inout [Effect]) {
         let flows = egress
-        let evicted = eviction.selectVictims(
-            among: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
+        let evicted = eviction.selectIdleAssociations(
+            from: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
         for flow in evicted { endEgress(flow, .idle, at: now, effects: &effects) }
     }
 

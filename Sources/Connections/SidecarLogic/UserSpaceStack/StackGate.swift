@@ -96,7 +96,7 @@ package struct StackGate: Sendable {
     }
 
     let configuration: Configuration
-    let meshRange: MeshRange
+    let meshRange: VirtualAddressRange
     var writer: FrameWriter
     package internal(set) var counters = StackCounters()
     /// The counters last reported to the sidecar, and the time of that report.
@@ -139,12 +139,12 @@ package struct StackGate: Sendable {
     var asked: [StackFlow: [UInt16]] = [:]
     /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick` or revocation.
     var lateReports: [StackReport] = []
-    var eviction = AssociationEviction()
+    var eviction = UDPAssociationEvictor()
     var refusals = EgressRefusals()
 
     package init(_ configuration: Configuration) {
         self.configuration = configuration
-        meshRange = MeshRange(containing: configuration.own.number)
+        meshRange = VirtualAddressRange(containing: configuration.own.number)
         writer = FrameWriter(workload: configuration.hardware, range: meshRange)
     }
 

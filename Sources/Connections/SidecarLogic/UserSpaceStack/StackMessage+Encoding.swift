@@ -42,29 +42,29 @@ extension StackReport {
         case .settled: return stackMessage(Kind.settled) { _ in }
         case .backlog(let connections, let bytes):
             return stackMessage(Kind.backlog) {
-                $0.append32(connections)
-                $0.append32(bytes)
+                $0.appendBigEndian32(connections)
+                $0.appendBigEndian32(bytes)
             }
         case .ended(let id, let isClean):
             return stackMessage(Kind.ended) {
-                $0.append64(id.number)
+                $0.appendBigEndian64(id.number)
                 $0.append(isClean ? 1 : 0)
             }
         case .question(let id, let tuple):
             return stackMessage(Kind.question) {
-                $0.append64(id.number)
+                $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
         case .flow(let id, let tuple):
             return stackMessage(Kind.flow) {
-                $0.append64(id.number)
+                $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
         case .datagram(let tuple, let data): return encodedDatagram(tuple, data)
         case .egress(let report): return stackMessage(Kind.egress) { report.append(to: &$0) }
         case .counters(let counters):
             return stackMessage(Kind.counters) {
-                for field in StackCounters.fields { $0.append64(counters[keyPath: field]) }
+                for field in StackCounters.fields { $0.appendBigEndian64(counters[keyPath: field]) }
             }
         }
     }
@@ -100,7 +100,7 @@ extension StackCommand {
         switch self {
         case .answer(let id, let answer):
             stackMessage(Kind.answer) {
-                $0.append64(id.number)
+                $0.appendBigEndian64(id.number)
                 $0.append(answer.rawValue)
             }
         case .serve(let endpoint): stackMessage(Kind.serve) { $0.append(endpoint) }
@@ -173,10 +173,10 @@ extension EgressReport {
         case .opened: bytes.append(Kind.opened)
         case .refused(let refusal, let attempts):
             bytes += [Kind.refused, refusal.rawValue]
-            bytes.append32(attempts)
+            bytes.appendBigEndian32(attempts)
         case .closed(let end, let sent, let received, let milliseconds):
             bytes += [Kind.closed, end.rawValue]
-            for value in [sent, received, milliseconds] { bytes.append64(value) }
+            for value in [sent, received, milliseconds] { bytes.appendBigEndian64(value) }
         }
     }
 
@@ -229,12 +229,14 @@ extension [UInt8] {
     }
 
     fileprivate mutating func append(_ endpoint: IPv4Endpoint) {
-        append32(endpoint.address.number)
-        append16(endpoint.port)
+        appendBigEndian32(endpoint.address.number)
+        appendBigEndian16(endpoint.port)
     }
 
     /// Appends an expiry time. "No expiry" is encoded as the clock's maximum value, 585 years after boot.
-    fileprivate mutating func append(_ until: MonotonicTime?) { append64(until?.nanoseconds ?? .max) }
+    fileprivate mutating func append(_ until: MonotonicTime?) {
+        appendBigEndian64(until?.nanoseconds ?? .max)
+    }
 
     /// Appends an egress range: its kind, network address and prefix length, followed by the first and last port.
     fileprivate mutating func append(_ range: EgressRange) {
@@ -250,10 +252,10 @@ extension [UInt8] {
             append(3)
             network = (0, 0)
         }
-        append32(network.address)
+        appendBigEndian32(network.address)
         append(network.length)
-        append16(range.ports.lowerBound)
-        append16(range.ports.upperBound)
+        appendBigEndian16(range.ports.lowerBound)
+        appendBigEndian16(range.ports.upperBound)
     }
 }
 

@@ -52,7 +52,7 @@ final class LinkSocket: SocketHandler {
         self.descriptor = descriptor
         self.events = events
         self.user = user
-        isLocal = Socket.value(.general(SO_DOMAIN), of: descriptor) == AF_UNIX
+        isLocal = Socket.value(.socketLevel(SO_DOMAIN), of: descriptor) == AF_UNIX
         guard !isLocal else { return }
         // Errors are ignored, because the connection works without any of these options.
         Socket.set(.noDelay, on: descriptor)
@@ -177,7 +177,7 @@ final class LinkSocket: SocketHandler {
             pace.isSlow
             && (!unsent.isEmpty
                 || (hadTurnQueued || count > Session.coalescedBytesMaximum)
-                    && Poll.events(of: .output(descriptor)) == 0)
+                    && Poll.pendingEvents(of: .output(descriptor)) == 0)
         if hadTurnQueued, !hasTurnQueued { user?.socketHasRoom() }
         if awaitsRoom != ((!unsent.isEmpty || hasTurnQueued) && !isResting) {
             awaitsRoom.toggle()

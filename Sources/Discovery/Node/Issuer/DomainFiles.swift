@@ -82,7 +82,7 @@ enum DomainFiles {
 
     /// Reads the domain with its issuer's keys, and renews the issuer certificate if possible and due. Creates a local domain if
     /// this user has none.
-    static func loadIssuerDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
+    static func loadIssuerDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerKeyMaterial {
         try Directory.makePrivate(paths.state)
         let lock = try lock(paths)
         defer { close(lock) }
@@ -95,7 +95,7 @@ enum DomainFiles {
         if let (part, problem) = domain.inconsistency {
             throw FileError(file(part, paths), problem, fix: restoreAdvice(paths))
         }
-        if domain.needsRenewal(at: now.wall) {
+        if domain.shouldSelfRenewIssuer(at: now.wall) {
             do {
                 if let renewed = try domain.renewed(
                     at: now.wall, for: TestDurations.issuerLifetime, serial: .random(in: 1...UInt64.max))
@@ -128,7 +128,7 @@ enum DomainFiles {
 
     private static func read(
         _ published: PublicDomainData, in paths: MeshPaths, at now: Now
-    ) throws(FileError) -> IssuerDomain {
+    ) throws(FileError) -> IssuerKeyMaterial {
         var rootKey: SigningKeyPair?
         if let seed = try readSecret(paths.rootKeyFile, paths) { rootKey = SigningKeyPair(seed: seed) }
         guard
@@ -145,7 +145,7 @@ enum DomainFiles {
         guard let key = try readSecret(paths.issuerKeyFile, paths) else {
             throw missingFileError(paths.issuerKeyFile, paths)
         }
-        return IssuerDomain(
+        return IssuerKeyMaterial(
             bundle: published.bundle, discoveryKey: published.discoveryKey,
             issuerKey: SigningKeyPair(seed: key), issuerCertificate: certificate, rootKey: rootKey)
     }
@@ -154,7 +154,8 @@ enum DomainFiles {
 // MARK: - First use
 
 extension DomainFiles {
-    private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain
+    private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError)
+        -> IssuerKeyMaterial
     {
         // An issuer without a trust directory means that a domain existed here, so don't silently create a different one.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
@@ -167,7 +168,7 @@ extension DomainFiles {
         let rootKey = SigningKeyPair(seed: root)
         do {
             let published = PublicDomainData(
-                bundle: try IssuerDomain.localBundle(rootKey: rootKey, at: now.wall),
+                bundle: try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: rootKey, at: now.wall),
                 discoveryKey: DiscoveryKey(discovery.bytes)!)
             try makeTrustDirectory(
                 paths,
@@ -186,13 +187,13 @@ extension DomainFiles {
 
     private static func makeIssuer(
         _ published: PublicDomainData, _ rootKey: SigningKeyPair, in paths: MeshPaths, at now: Now
-    ) throws(FileError) -> IssuerDomain {
+    ) throws(FileError) -> IssuerKeyMaterial {
         let seed = SecretBytes.random()
         let key = SigningKeyPair(seed: seed)
         let certificate: Certificate
         do {
-            certificate = try IssuerDomain.issuerCertificate(
-                of: published.bundle.trustDomain, host: WorkloadName.hostLabel(hostName()),
+            certificate = try IssuerKeyMaterial.makeIssuerCertificate(
+                of: published.bundle.trustDomain, host: WorkloadName.dnsLabel(fromHostName: hostName()),
                 key: key.publicKey, rootKey: rootKey, at: now.wall, serial: .random(in: 1...UInt64.max))
         } catch {
             throw FileError(paths.issuerCertificateFile, "\(error)", fix: "check the clock")
@@ -200,7 +201,7 @@ extension DomainFiles {
         try Directory.makePrivate(paths.issuerDirectory)
         try FileBytes.replace(paths.issuerKeyFile, with: seed.bytes)
         try FileBytes.replace(paths.issuerCertificateFile, with: certificate.encoded)
-        return IssuerDomain(
+        return IssuerKeyMaterial(
             bundle: published.bundle, discoveryKey: published.discoveryKey, issuerKey: key,
             issuerCertificate: certificate, rootKey: rootKey)
     }
@@ -250,7 +251,7 @@ extension DomainFiles {
         return SecretBytes(copying: bytes)
     }
 
-    private static func file(_ part: IssuerDomain.Part, _ paths: MeshPaths) -> String {
+    private static func file(_ part: IssuerKeyMaterial.Component, _ paths: MeshPaths) -> String {
         switch part {
         case .issuerKey: paths.issuerKeyFile
         case .issuerCertificate: paths.issuerCertificateFile

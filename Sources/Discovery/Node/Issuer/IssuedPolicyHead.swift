@@ -25,7 +25,7 @@ struct IssuedPolicyHead {
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Returns the policy head for a certificate issued now. A policy file that can't be read or verified is logged and ignored.
-    mutating func current(of domain: IssuerDomain) throws(FileError) -> PolicyHead {
+    mutating func current(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyHead {
         let id = domain.bundle.id
         if !hasRead { try readSaved() }
         if saved?.domain != id {
@@ -66,7 +66,7 @@ struct IssuedPolicyHead {
         hasRead = true
     }
 
-    private func readPolicy(_ path: String, _ domain: IssuerDomain) -> SignedPolicy? {
+    private func readPolicy(_ path: String, _ domain: IssuerKeyMaterial) -> SignedPolicy? {
         do {
             guard let bytes = try FileBytes.readPrivate(path, limit: Limits.policyBytesMaximum) else {
                 return nil

@@ -13,7 +13,7 @@ import Workloads
 enum IssuerProgram {
     /// Serves the listening socket inherited from the node as descriptor 3, until the node exits.
     static func run() -> Int32 {
-        guard Socket.value(.general(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
+        guard Socket.value(.socketLevel(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
             NodeProgram.printError("the issuer is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
@@ -60,7 +60,7 @@ enum IssuerProgram {
 /// Caches the issuer's trust domain, and reloads it if its files have changed or the issuer certificate needs renewal.
 struct DomainSource: Sendable {
     let paths: MeshPaths
-    private var domain: IssuerDomain?
+    private var domain: IssuerKeyMaterial?
     private var stamp: [DomainFiles.FileVersion] = []
 
     init(paths: MeshPaths) {
@@ -73,8 +73,8 @@ struct DomainSource: Sendable {
     var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
     var isGuest: Bool { domain?.issuerCertificate.isGuest == true }
 
-    mutating func current(at now: Now) throws(FileError) -> IssuerDomain {
-        if let domain, stamp == DomainFiles.fileVersion(paths), !domain.needsRenewal(at: now.wall) {
+    mutating func current(at now: Now) throws(FileError) -> IssuerKeyMaterial {
+        if let domain, stamp == DomainFiles.fileVersion(paths), !domain.shouldSelfRenewIssuer(at: now.wall) {
             return domain
         }
         let read = try DomainFiles.loadIssuerDomain(in: paths, at: now)

@@ -75,7 +75,7 @@ final class IssuerServer: ServerConnectionDelegate {
     func handleProcessExit(_ token: ProcessWatch.Token) {
         guard let asker = processes.removeValue(forKey: token) else { return }
         tokens = tokens.filter { $0.value != token }
-        policy.processExited(asker.process)
+        policy.handleProcessExit(asker.process)
         file.recordExit(asker.processID, startTime: asker.startTime) { allRights }
     }
 
@@ -100,7 +100,7 @@ final class IssuerServer: ServerConnectionDelegate {
             readPolicy()
             return connection.send(frame)
         }
-        if let grant = IssuerGrant(canonical: frame) {
+        if let grant = WorkloadNameGrant(canonical: frame) {
             connection.send(answer(grant, from: connection))
             return
         }
@@ -124,7 +124,7 @@ final class IssuerServer: ServerConnectionDelegate {
         let request: IssuerRequest
         do { request = try IssuerRequest(canonical: frame) } catch { return .refused("\(error)") }
         let now = Now.current()
-        let domain: IssuerDomain
+        let domain: IssuerKeyMaterial
         do {
             domain = try source.current(at: now)
             policy.policyHead = try head.current(of: domain)
@@ -137,7 +137,7 @@ final class IssuerServer: ServerConnectionDelegate {
         }
         warnIfRenewalOverdue(of: domain.issuerCertificate, at: now)
         func ask() -> IssuerAnswer {
-            policy.answer(
+            policy.issueOrRefuseCertificate(
                 request, from: process, userID: connection.peer.userID, domain: domain, at: now.wall,
                 serial: .random(in: 1...UInt64.max))
         }
@@ -156,17 +156,17 @@ final class IssuerServer: ServerConnectionDelegate {
         } catch { NodeProgram.writeLogLine("\(error)") }
     }
 
-    private func answer(_ grant: IssuerGrant, from connection: ServerConnection) -> [UInt8] {
+    private func answer(_ grant: WorkloadNameGrant, from connection: ServerConnection) -> [UInt8] {
         let process: IssuerPolicy.Process
         do { process = try self.process(of: connection) } catch {
             return IssuerAnswer.refused("process \(connection.peer.processID) \(error)").encoded()
         }
-        if let reason = policy.acceptGrant(grant, from: process, userID: connection.peer.userID) {
+        if let reason = policy.recordGrantOrRefusal(grant, from: process, userID: connection.peer.userID) {
             NodeProgram.writeLogLine("grant refused: \(reason)")
             return IssuerAnswer.refused(reason).encoded()
         }
         saveRights(process)
-        return IssuerGrant.taken
+        return WorkloadNameGrant.taken
     }
 
     /// Logs a warning at most once an hour after 66 % of the issuer certificate's lifetime, because an operator must then get it
@@ -217,14 +217,14 @@ final class IssuerServer: ServerConnectionDelegate {
         file.save(rights) { allRights }
     }
 
-    private func rights(of asker: RequestingProcess) -> SavedRights? {
+    private func rights(of asker: RequestingProcess) -> SavedProcessRights? {
         let (instances, grants) = policy.rights(of: asker.process)
         guard asker.startTime > 0, !instances.isEmpty || !grants.isEmpty else { return nil }
-        return SavedRights(
+        return SavedProcessRights(
             processID: asker.processID, startTime: asker.startTime, instances: instances, grants: grants)
     }
 
-    private var allRights: [SavedRights] { processes.values.compactMap { rights(of: $0) } }
+    private var allRights: [SavedProcessRights] { processes.values.compactMap { rights(of: $0) } }
 
     private func restoreSavedRights() {
         for rights in file.read() {

@@ -1,4 +1,4 @@
-// The on-disk log of the names and grants that processes hold. `SavedRights` defines its format.
+// The on-disk log of the names and grants that processes hold. `SavedProcessRights` defines its format.
 
 import Glibc
 import Identity
@@ -11,7 +11,7 @@ struct RightsFile {
     private var descriptor: Int32 = -1
     private var byteCount = 0
     /// The rights that are already in the log, keyed by PID.
-    private var known: [Int32: SavedRights] = [:]
+    private var known: [Int32: SavedProcessRights] = [:]
 
     /// The size in bytes at which the log is compacted by rewriting it.
     private static let compactionBytes = 1 << 20
@@ -22,12 +22,12 @@ struct RightsFile {
     var isUpToDate: Bool { descriptor >= 0 }
 
     /// Returns the rights that the previous issuer saved. If they can't be read, logs the error and returns none.
-    func read() -> [SavedRights] {
+    func read() -> [SavedProcessRights] {
         do {
             guard
                 let bytes = try FileBytes.readPrivate(path, limit: Limits.issuerRightsBytesMaximum)
             else { return [] }
-            let (rights, isTorn) = try SavedRights.read(log: bytes)
+            let (rights, isTorn) = try SavedProcessRights.replay(log: bytes)
             if isTorn { NodeProgram.writeLogLine("\(path): ignoring the truncated last line") }
             return rights
         } catch {
@@ -37,7 +37,7 @@ struct RightsFile {
     }
 
     /// Replaces the log with one that contains only `rights`.
-    mutating func rewrite(_ rights: [SavedRights]) {
+    mutating func rewrite(_ rights: [SavedProcessRights]) {
         if descriptor >= 0 { close(descriptor) }
         descriptor = -1
         known = Dictionary(rights.map { ($0.processID, $0) }) { $1 }
@@ -54,27 +54,27 @@ struct RightsFile {
     /// Appends those of a process's rights that aren't in the log yet.
     ///
     /// - Parameter all: returns the current rights of all processes, in case the log must be rewritten.
-    mutating func save(_ rights: SavedRights, all: () -> [SavedRights]) {
+    mutating func save(_ rights: SavedProcessRights, all: () -> [SavedProcessRights]) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []
         for instance in rights.instances where before?.instances.contains(instance) != true {
-            lines += rights.line(.instance(instance))
+            lines += rights.logLine(for: .instance(instance))
         }
         for grant in rights.grants where before?.grants.contains(grant) != true {
-            lines += rights.line(.grant(grant))
+            lines += rights.logLine(for: .grant(grant))
         }
         guard !lines.isEmpty else { return }
         known[rights.processID] = rights
         append(lines, all: all)
     }
 
-    mutating func recordExit(_ processID: Int32, startTime: UInt64, all: () -> [SavedRights]) {
+    mutating func recordExit(_ processID: Int32, startTime: UInt64, all: () -> [SavedProcessRights]) {
         guard let rights = known[processID], rights.startTime == startTime else { return }
         known[processID] = nil
-        append(rights.line(.ended), all: all)
+        append(rights.logLine(for: .ended), all: all)
     }
 
-    private mutating func append(_ lines: [UInt8], all: () -> [SavedRights]) {
+    private mutating func append(_ lines: [UInt8], all: () -> [SavedProcessRights]) {
         guard descriptor >= 0, byteCount < RightsFile.compactionBytes else { return rewrite(all()) }
         let count = lines.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         // Rewrite the log after a partial write, because an incomplete line would corrupt the next one.

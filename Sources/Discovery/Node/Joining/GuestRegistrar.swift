@@ -31,7 +31,7 @@ struct GuestRegistrar {
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
         // Sign a trial certificate with the longest host name. If the token's workload names don't fit in a certificate, creating
         // the token fails, instead of each guest's start.
-        let longest = TrustRequest(
+        let longest = IssuerCertificateRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
         if let token = register.tokens.last { _ = try signer.certificate(ofGuest: longest, token) }
@@ -75,7 +75,8 @@ struct GuestRegistrar {
 
     /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
     /// doesn't belong to a guest token.
-    func admitLegacyGuest(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws
+    func admitLegacyGuest(_ request: IssuerCertificateRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool)
+        throws
         -> JoinAnswer?
     {
         var register: GuestRegister = try GuestRegistrar.read(paths)

@@ -33,7 +33,7 @@ struct HostRegistrar {
     ///   - userID: the user ID of the requesting process, as reported by the kernel.
     ///   - revokes: returns whether the current policy revokes the key with this ID.
     mutating func answer(
-        _ order: HostAdminRequest, userID: UInt32, domain: () throws(FileError) -> IssuerDomain,
+        _ order: HostAdminRequest, userID: UInt32, domain: () throws(FileError) -> IssuerKeyMaterial,
         revokes: ([UInt8]) -> Bool, at now: Now
     ) -> HostAdminReply {
         guard userID == geteuid() || userID == 0 else {
@@ -49,7 +49,7 @@ struct HostRegistrar {
     }
 
     private mutating func answer(
-        _ order: HostAdminRequest, _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
+        _ order: HostAdminRequest, _ domain: IssuerKeyMaterial, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         switch order {
         case .renewal: return renewalRequest(of: domain, at: now.wall)
@@ -95,7 +95,8 @@ struct HostRegistrar {
         return .done
     }
 
-    private func makeGuestRegistrar(_ domain: IssuerDomain, at now: Now) throws(JoinRefusal) -> GuestRegistrar
+    private func makeGuestRegistrar(_ domain: IssuerKeyMaterial, at now: Now) throws(JoinRefusal)
+        -> GuestRegistrar
     {
         guard let signer = HostSigner(domain, at: now.wall) else { throw .noManagerForGuests }
         return GuestRegistrar(paths: paths, signer: signer)
@@ -123,7 +124,7 @@ struct HostRegistrar {
             try save(invitationsOf: register, at: now)
         case .admit(let proof, let spec):
             if let refusal = JoinRefusal.forClockSkew(spec.time, at: now.wall) { throw refusal }
-            let request = try TrustRequest(canonical: spec.request)
+            let request = try IssuerCertificateRequest(canonical: spec.request)
             if !register.hasInvitation(proof),
                 let answer = try guests.admitLegacyGuest(request, by: proof, revokes: revokes)
             {
@@ -172,7 +173,7 @@ struct HostRegistrar {
     /// can't be read.
     ///
     /// - Parameter isLeftOut: returns whether to omit the host whose issuer has this key ID.
-    private func knownNames(_ domain: IssuerDomain, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
+    private func knownNames(_ domain: IssuerKeyMaterial, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
         guard
             let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
             let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
@@ -187,8 +188,8 @@ struct HostRegistrar {
     ) throws -> HostAdminReply {
         let register = try register ?? readRegister(at: now)
         self.register = register
-        guard let request = try? PolicyKeyRequest(canonical: bytes) else {
-            let request = try TrustRequest(canonical: bytes)
+        guard let request = try? OperatingKeyRequest(canonical: bytes) else {
+            let request = try IssuerCertificateRequest(canonical: bytes)
             try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
             let shown = signer.trustedCertificate(shown, of: request.issuerKey)
             let host = try signer.host(showing: shown) ?? register.host(of: request)
@@ -230,7 +231,7 @@ struct HostRegistrar {
     ///
     /// - Parameter isUrgent: whether a manager signs its own certificates immediately instead of waiting for another manager.
     private mutating func obtainOperatingCertificates(
-        _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
+        _ domain: IssuerKeyMaterial, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostAdminReply {
         if domain.rootKey != nil, !isUrgent {
             let register = try register ?? readRegister(at: now)
@@ -241,7 +242,7 @@ struct HostRegistrar {
             guard let bytes = try keys.certificateRequest(for: domain, revokes: revokes, at: now.wall) else {
                 break
             }
-            let request = try PolicyKeyRequest(canonical: bytes)
+            let request = try OperatingKeyRequest(canonical: bytes)
             guard let signer = HostSigner(domain, at: now.wall),
                 isUrgent || domain.rootKey != nil
                     || request.former != nil && signer.mayRenewNow(after: request.former)
@@ -252,19 +253,20 @@ struct HostRegistrar {
     }
 
     /// Returns a renewal request if the issuer certificate is due for renewal, and `.done` otherwise or on a guest or the first
-    /// host. A manager that gets no response renews its own certificate (`IssuerDomain.needsRenewal`).
-    private func renewalRequest(of domain: IssuerDomain, at now: WallTime) -> HostAdminReply {
+    /// host. A manager that gets no response renews its own certificate (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
+    private func renewalRequest(of domain: IssuerKeyMaterial, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
             domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
         else { return .done }
-        let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)
+        let request = IssuerCertificateRequest(host: name, issuerKey: domain.issuerKey.publicKey)
         return .request(request.signed(by: domain.issuerKey))
     }
 
     /// Installs a renewed issuer certificate. Throws unless the certificate is for this host and is signed by an active root of
     /// the local trust bundle.
-    private func installIssuerCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
+    private func installIssuerCertificate(_ next: Certificate, _ domain: IssuerKeyMaterial) throws(FileError)
+    {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
             next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
@@ -276,7 +278,7 @@ struct HostRegistrar {
         // Ignore a certificate that isn't clearly newer, because several managers may answer the same request.
         let isNewer: Bool =
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
-        guard isNewer || domain.bundle.roster.mayForgetRootSoon(current.issuerKeyID) else { return }
+        guard isNewer || domain.bundle.roster.mayDropRemovedRootSoon(current.issuerKeyID) else { return }
         try FileBytes.replace(certificatePath, with: next.encoded)
         NodeProgram.writeLogLine("renewed the issuer certificate")
     }

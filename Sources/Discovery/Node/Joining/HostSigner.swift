@@ -6,12 +6,12 @@ import Primitives
 import SidecarProtocol
 
 struct HostSigner {
-    let domain: IssuerDomain
+    let domain: IssuerKeyMaterial
     private let root: SigningKeyPair
     private let now: WallTime
 
     /// Creates a signer, or returns nil if this host isn't a manager.
-    init?(_ domain: IssuerDomain, at now: WallTime) {
+    init?(_ domain: IssuerKeyMaterial, at now: WallTime) {
         guard let root = domain.activeRoot else { return nil }
         self.domain = domain
         self.root = root
@@ -23,7 +23,7 @@ struct HostSigner {
     func trustedCertificate(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
-            domain.bundle.root(of: shown) != nil
+            domain.bundle.signingRoot(of: shown) != nil
         else { return nil }
         return shown
     }
@@ -32,14 +32,14 @@ struct HostSigner {
     /// the certificate was signed manually and its root wasn't removed; such a certificate must be renewed manually.
     func host(showing shown: Certificate?) -> HostRegister.Host? {
         guard let shown, let name = shown.hostName,
-            shown.names.contains(.meshOwn) || domain.bundle.roster.isRemoved(shown.issuerKeyID)
+            shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
         else { return nil }
         return HostRegister.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
     /// Returns whether the requesting host may have an operator or policy key: it is a manager, or has had such a certificate for
     /// all names before.
-    func mayOperate(_ request: PolicyKeyRequest) -> Bool {
+    func mayOperate(_ request: OperatingKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
         }
@@ -48,17 +48,19 @@ struct HostSigner {
         return former.kind == request.kind && former.signingKey == request.key
             && former.contents.hostKeyID == host
             && (former.kind == .policy || former.names.contains(.everything))
-            && domain.bundle.root(of: former) != nil
+            && domain.bundle.signingRoot(of: former) != nil
     }
 
     /// Returns whether this manager should renew the certificate `former` now. Managers wait for a while, so that the manager
     /// that signed the certificate, or the first host, can renew it first.
     func mayRenewNow(after former: Certificate?) -> Bool {
-        guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
+        guard let former, domain.rootKey == nil, domain.bundle.signingRoot(of: former) != nil else {
+            return true
+        }
         let roster: ManagerRoster = domain.bundle.roster
         return former.issuerKeyID == root.publicKey.keyID
             || now >= CertificateLifetime(of: former).renewalByAnyManagerTime
-            || roster.mayForgetRootSoon(former.issuerKeyID)
+            || roster.mayDropRemovedRootSoon(former.issuerKeyID)
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
@@ -68,14 +70,16 @@ struct HostSigner {
             serial: .random(in: 1...UInt64.max))
     }
 
-    func certificate(ofGuest request: TrustRequest, _ token: GuestRegister.Token) throws -> Certificate {
+    func certificate(ofGuest request: IssuerCertificateRequest, _ token: GuestRegister.Token) throws
+        -> Certificate
+    {
         try token.guestCertificateContents(
             request, to: domain.bundle.trustDomain, for: TestDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max), at: now
         ).signed(by: root)
     }
 
-    func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isActive(root.publicKey.keyID) }
+    func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
 
     func signSharedToken(
         _ token: GuestRegister.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
@@ -87,7 +91,7 @@ struct HostSigner {
             signedBy: root)
     }
 
-    func certificate(_ request: PolicyKeyRequest) throws -> Certificate {
+    func certificate(_ request: OperatingKeyRequest) throws -> Certificate {
         let life = TestDurations.issuerLifetime
         let kind = request.kind ?? .policy
         return try CertificateContents(

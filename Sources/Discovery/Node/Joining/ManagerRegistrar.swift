@@ -36,27 +36,27 @@ struct ManagerRegistrar {
 
     /// Returns a signed request that offers this host's root to the managers. Returns nil if this host is already a manager or
     /// may not run all workloads, or if the domain's root is offline.
-    func rootOffer(of domain: IssuerDomain) throws -> [UInt8]? {
+    func rootOffer(of domain: IssuerKeyMaterial) throws -> [UInt8]? {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
         else { return nil }
         let (key, root) = try ownRoot(domain)
-        return PolicyKeyRequest(
+        return OperatingKeyRequest(
             domain: domain.bundle.id, key: key.publicKey, host: domain.issuerKey.publicKey, kind: .root,
             former: root
-        ).signed(by: key, on: domain.issuerKey)
+        ).signed(by: key, hostIssuer: domain.issuerKey)
     }
 
     /// Adds a manager statement for this host's own root if the roster has statements but none for that root. This happens to the
     /// first host after a root rotation.
-    func recordOwnRootIfNeeded(_ domain: IssuerDomain) throws {
+    func recordOwnRootIfNeeded(_ domain: IssuerKeyMaterial) throws {
         guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
         try addToBundle([own], isOwn: true)
     }
 
     /// Returns a statement in which the first host identifies its own root, so that another manager can remove that root. Returns
     /// nil if such a statement exists, or if this host holds no active root of the trust bundle.
-    private func ownAdmission(_ domain: IssuerDomain) throws -> ManagerStatement? {
+    private func ownAdmission(_ domain: IssuerKeyMaterial) throws -> ManagerStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
             let own = domain.bundle.roots.first(where: { $0.signingKey == key.publicKey })
@@ -64,7 +64,7 @@ struct ManagerRegistrar {
         return try ManagerRegistrar.statement(.admission, own, domain.issuerCertificate, by: key)
     }
 
-    private func ownRoot(_ domain: IssuerDomain) throws -> (key: SigningKeyPair, root: Certificate) {
+    private func ownRoot(_ domain: IssuerKeyMaterial) throws -> (key: SigningKeyPair, root: Certificate) {
         let key = try OperatingKeys.key(paths.managerKeyFile) ?? OperatingKeys.makeKey(paths.managerKeyFile)
         if let known = domain.bundle.roster.statements.first(where: { $0.root.signingKey == key.publicKey }) {
             return (key, known.root)
@@ -76,7 +76,7 @@ struct ManagerRegistrar {
         return (key, try contents.signed(by: key))
     }
 
-    func takeOver(_ domain: IssuerDomain) throws {
+    func takeOver(_ domain: IssuerKeyMaterial) throws {
         guard domain.activeRoot == nil else { return }
         let (key, root) = try ownRoot(domain)
         try addToBundle(
@@ -89,11 +89,11 @@ struct ManagerRegistrar {
     /// there is room.
     ///
     /// - Parameter isInvited: whether the host's invitation made it a manager.
-    mutating func handleRootOffer(_ offer: OfferedRoot, isInvited: Bool, _ domain: IssuerDomain) throws {
+    mutating func handleRootOffer(_ offer: OfferedRoot, isInvited: Bool, _ domain: IssuerKeyMaterial) throws {
         let roster = domain.bundle.roster
         let id = offer.root.signingKey.keyID
         guard let name = offer.issuer.hostName, offer.issuer.names.contains(.everything),
-            !roster.isRemoved(id),
+            !roster.isRootRemoved(id),
             !roster.managers.contains(where: { $0.hostKeyID == offer.issuer.signingKey.keyID })
         else { return }
         if offers.count < Limits.registeredHostsMaximum || offers[name] != nil { offers[name] = offer }
@@ -105,7 +105,7 @@ struct ManagerRegistrar {
         try sign(.standby, offer, domain)
     }
 
-    func sign(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerDomain) throws {
+    func sign(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial) throws {
         guard let key = domain.activeRoot else { return }
         let statement = try ManagerRegistrar.statement(kind, offer.root, offer.issuer, by: key)
         try addToBundle([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
@@ -114,7 +114,9 @@ struct ManagerRegistrar {
     /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
     ///
     /// - Parameter keys: the IDs of the keys whose certificates from these roots also stay valid.
-    func removeRoots(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain)
+    func removeRoots(
+        _ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerKeyMaterial
+    )
         throws
     {
         guard let key = domain.activeRoot else { throw JoinRefusal.noManager }
@@ -122,11 +124,11 @@ struct ManagerRegistrar {
         let statements: [ManagerStatement] = try roots.compactMap { id in
             let named = roster.statements.first { $0.subject == id }
             guard let root = named?.root ?? roster.founding.first(where: { $0.signingKey.keyID == id }),
-                !roster.isRemoved(id)
+                !roster.isRootRemoved(id)
             else { return nil }
             let signed = roster.statements.filter { $0.signer == id }.map(\.id)
             // A standby's root has certified nothing, so its removal needs no list of keys that stay valid.
-            let kept = roster.isActive(id) ? Set(keys + signed) : []
+            let kept = roster.isRootActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
             return try ManagerStatement(
                 .removal, root: root, host: named?.host ?? name,
@@ -165,7 +167,7 @@ struct ManagerRegistrar {
         let lock = try DomainFiles.lock(paths)
         defer { close(lock) }
         guard let bundle = try DomainFiles.readPublicData(in: paths)?.bundle else { return }
-        let next = try bundle.applying(statements, accepts: accepts)
+        let next = try bundle.applying(statements, acceptsTakeover: accepts)
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
         guard next != bundle else { return }

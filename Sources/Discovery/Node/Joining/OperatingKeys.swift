@@ -43,7 +43,7 @@ struct OperatingKeys {
     /// Returns a signed request for the first operator or policy key certificate that is missing, untrusted or due for renewal.
     /// Returns nil if there is none, or if this host may not operate the domain.
     func certificateRequest(
-        for domain: IssuerDomain, revokes: ([UInt8]) -> Bool, at now: WallTime
+        for domain: IssuerKeyMaterial, revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
         let issuer = domain.issuerKey.publicKey
         guard domain.issuerCertificate.names.contains(.everything) || domain.activeRoot != nil,
@@ -56,23 +56,23 @@ struct OperatingKeys {
             if let host = certificate?.contents.hostKeyID, host != issuer.keyID { isForeign = true }
             if let own, let certificate, !isForeign, certificate.signingKey == own.publicKey,
                 !domain.bundle.isDueForRenewal(certificate, at: now),
-                domain.bundle.root(of: certificate) != nil
+                domain.bundle.signingRoot(of: certificate) != nil
             {
                 continue
             }
             let pair: SigningKeyPair
             if let own, !isForeign { pair = own } else { pair = try nextKey(location) }
-            return PolicyKeyRequest(
+            return OperatingKeyRequest(
                 domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: location.kind,
                 former: certificate?.signingKey == pair.publicKey ? certificate : nil
-            ).signed(by: pair, on: domain.issuerKey)
+            ).signed(by: pair, hostIssuer: domain.issuerKey)
         }
         return nil
     }
 
     /// Installs an operator or policy key certificate. Throws unless the certificate is for a key of this host and is signed by
     /// an active root of the trust bundle.
-    func installCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
+    func installCertificate(_ next: Certificate, _ domain: IssuerKeyMaterial) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
         let expected = isNew ? try OperatingKeys.key(location.nextKey)?.publicKey : next.signingKey
@@ -84,7 +84,7 @@ struct OperatingKeys {
                 location.certificate, "the offered certificate is for another host",
                 fix: "nothing has changed")
         }
-        if isNew, !Durable.rename(location.nextKey, to: location.key) {
+        if isNew, !DurableFileOperations.rename(location.nextKey, to: location.key) {
             throw FileError(location.key, call: "rename")
         }
         try FileBytes.replace(location.certificate, with: next.encoded)

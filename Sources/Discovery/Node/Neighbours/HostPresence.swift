@@ -116,7 +116,7 @@ final class HostPresence {
     /// Announces the host now, or later if the rate limit is exceeded. A delayed announcement carries only the latest state.
     private func announceSoon() {
         guard topicTimer == nil else { return }
-        if topicWords.take(at: MonotonicTime.current()) { return announce() }
+        if topicWords.tryTakeToken(at: MonotonicTime.current()) { return announce() }
         topicTimer = eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(250)) {
             self.topicTimer = nil
             self.announceSoon()
@@ -131,7 +131,7 @@ final class HostPresence {
             certificate: credential.certificate, incarnation: 1, sequence: sequence,
             timeToLive: Limits.announcementLife, endpoints: endpoints.isEmpty ? [.nowhere] : endpoints,
             versions: Preamble.versions)
-        announcement.extensions[KnownHost.versionKey] = Array(Release.version.utf8)
+        announcement.extensions[KnownHost.versionKey] = Array(MeshRelease.version.utf8)
         announcement.extensions[KnownHost.sealsKey] = [1]
         announcement.capabilities =
             Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax

@@ -19,7 +19,7 @@ extension Neighbours {
     /// Returns the LAN discovery socket, opening it on first use, or nil if it can't be opened. If the config disables LAN
     /// discovery, closes the socket and returns nil.
     func openDiscoverySocket() -> LANDiscoverySocket? {
-        guard configuration.discovers(by: .lan) else {
+        guard configuration.isDiscoveryEnabled(.lan) else {
             discoverySocket?.close()
             discoverySocket = nil
             return nil
@@ -38,7 +38,7 @@ extension Neighbours {
     }
 
     private func handleLANDatagram(_ datagram: [UInt8]) {
-        guard lanAnnouncements.take(at: MonotonicTime.current()), let key = discoveryKey,
+        guard lanAnnouncements.tryTakeToken(at: MonotonicTime.current()), let key = discoveryKey,
             let lanAnnouncement = LANAnnouncement(opening: datagram, under: key)
         else { return }
         delegate.handleNeighbour(.discovered(lanAnnouncement))

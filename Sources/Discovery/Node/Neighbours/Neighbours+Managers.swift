@@ -22,13 +22,16 @@ extension Neighbours {
         {
             sendManagerStatements(of: bundle, to: link)
             link.send(.trust(sequence: bundle.sequence))
-            guard let issuer = link.session.peerIssuer, bundle.root(of: issuer) == nil else { continue }
+            guard let issuer = link.session.peerIssuer, bundle.signingRoot(of: issuer) == nil else {
+                continue
+            }
             // Delay the close, so that the neighbour can learn that its root was removed.
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
                 link.close("the root that certified this host was removed")
             }
         }
-        guard bundle.roster.removals.contains(where: { bundle.roster.mayForgetRootSoon($0.subject) }) else {
+        guard bundle.roster.removals.contains(where: { bundle.roster.mayDropRemovedRootSoon($0.subject) })
+        else {
             return
         }
         // Delay the renewal until the managers know of the removal. Otherwise they would wait for the removed root to renew the
@@ -95,7 +98,7 @@ extension Neighbours {
         let statements = offered.compactMap { try? ManagerStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
         var roster = roster
-        roster.accept(statements)
+        roster.acceptValidStatements(statements)
         let rule = TakeoverCheck(
             hosts: delegate.hosts, revoked: delegate.revokedKeyIDs, silence: silence, at: now.wall)
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)

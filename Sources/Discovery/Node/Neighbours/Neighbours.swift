@@ -477,7 +477,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     private static func splitHostAndPort(_ text: String) -> (host: String, port: Int)? {
-        guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { return nil }
+        guard let (host, port) = try? ConfigurationGrammar.parseHostAndPort(text, fix: "") else { return nil }
         return (host, Int(port))
     }
 }

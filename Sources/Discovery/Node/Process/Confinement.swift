@@ -23,8 +23,12 @@ extension Confinement {
     /// The node's capabilities. They include the issuer's, because a child can't have more than its parent.
     private static let nodeCapabilities = issuerCapabilities | 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
-    package static func enterAsNode() -> [SystemError] { enter(keeping: nodeCapabilities, nodeCalls) }
-    package static func enterAsIssuer() -> [SystemError] { enter(keeping: issuerCapabilities, issuerCalls) }
+    package static func enterAsNode() -> [SystemError] {
+        confineProcess(keepingCapabilities: nodeCapabilities, allowing: nodeCalls)
+    }
+    package static func enterAsIssuer() -> [SystemError] {
+        confineProcess(keepingCapabilities: issuerCapabilities, allowing: issuerCalls)
+    }
 }
 
 extension SystemCalls {
@@ -47,7 +51,8 @@ extension SystemCalls {
     fileprivate static let programs: [SystemCall] =
         [
             SystemCall(
-                "clone", SYS_clone, .has(0, 0x0000_4100), .lacks(0, 0x7E02_0000), only: "posix_spawn",
+                "clone", SYS_clone, .hasAllBits(0, 0x0000_4100), .hasNoBits(0, 0x7E02_0000),
+                only: "posix_spawn",
                 because: "issuer, config compiler"),
             SystemCall("execve", SYS_execve, because: "issuer, config compiler"),
             SystemCall("wait4", SYS_wait4, because: "reaping child processes"),

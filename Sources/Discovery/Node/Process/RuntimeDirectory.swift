@@ -30,7 +30,9 @@ struct RuntimeDirectory {
         // A shared node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
             // A launcher may have requested this node just before mesh-system.service took over the directory.
-            if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory) {
+            if SharedDirectory.isNonRootDirectory(
+                MeshPaths.systemNodeDirectory, reachedBy: paths.nodeDirectory)
+            {
                 return .alreadyRunning
             }
             try Directory.makePrivate(paths.runtime, mode: directory.isSystem ? 0o755 : 0o700)

@@ -38,7 +38,7 @@ final class RelayServer {
     private var fetching = 0
     private var waiting: [CallbackID: WaitingConnection] = [:]
     private var splicer: Splicer?
-    private var relaying = NodeConfiguration.Relaying.unlimited
+    private var relaying = NodeConfiguration.RelayMode.unlimited
     private let capacity: Int
     private let eventLoop: any EventLoop
     private let logger: Logger
@@ -65,7 +65,7 @@ final class RelayServer {
     /// The number of connections being relayed through this host.
     var count: Int { splicer?.count ?? 0 }
 
-    func setRelayingMode(_ relaying: NodeConfiguration.Relaying) {
+    func setRelayingMode(_ relaying: NodeConfiguration.RelayMode) {
         let was = self.relaying
         self.relaying = relaying
         if case .limited(let rate) = relaying { splicer?.limit(to: rate) } else { splicer?.limit(to: nil) }

@@ -18,7 +18,7 @@ struct DHTNodesFile {
     func read(of bootstrap: [String]) -> [DHTEndpoint] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
-                let (schema, fields) = try? CBORFields.message(bytes), schema == Self.schema,
+                let (schema, fields) = try? CBORFields.decodeMessage(bytes), schema == Self.schema,
                 fields[0] == .texts(bootstrap)
             else { return [] }
             return [DHTEndpoint](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []

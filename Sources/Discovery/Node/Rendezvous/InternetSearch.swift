@@ -229,8 +229,10 @@ final class InternetSearch {
     /// Resolves `host:port` names to endpoints, blocking the calling thread.
     private static func resolve(_ names: [String]) -> [Endpoint] {
         names.flatMap { name -> [Endpoint] in
-            guard let (host, port) = try? ConfigurationGrammar.hostAndPort(name, fix: "") else { return [] }
-            return (try? ResolvedAddress.all(of: host, port: port))?.compactMap(\.endpoint) ?? []
+            guard let (host, port) = try? ConfigurationGrammar.parseHostAndPort(name, fix: "") else {
+                return []
+            }
+            return (try? ResolvedAddress.resolveAll(of: host, port: port))?.compactMap(\.endpoint) ?? []
         }
     }
 }
@@ -239,7 +241,7 @@ extension Neighbours {
     /// Starts, updates or stops internet discovery according to the config and the domain's policy.
     func updateInternetSearch() {
         guard hasBegun else { return }
-        guard configuration.discovers(by: .internet) || delegate.isSearchedOnInternet else {
+        guard configuration.isDiscoveryEnabled(.internet) || delegate.isSearchedOnInternet else {
             guard let search = internet else { return }
             internet = nil
             search.stop()

@@ -16,9 +16,9 @@ extension Confinement {
             SystemCall("getrandom", SYS_getrandom, because: "query IDs, hash seeds"),
             SystemCall("clock_gettime", SYS_clock_gettime, because: "clocks"),
             SystemCall("brk", SYS_brk, because: "malloc's heap"),
-            SystemCall("mmap", SYS_mmap, .lacks(2, PROT_EXEC), only: "not executable", because: "malloc"),
+            SystemCall("mmap", SYS_mmap, .hasNoBits(2, PROT_EXEC), only: "not executable", because: "malloc"),
             SystemCall(
-                "mprotect", SYS_mprotect, .lacks(2, PROT_EXEC), only: "not executable", because: "malloc"),
+                "mprotect", SYS_mprotect, .hasNoBits(2, PROT_EXEC), only: "not executable", because: "malloc"),
             SystemCall("munmap", SYS_munmap, because: "malloc"),
             SystemCall("mremap", SYS_mremap, because: "realloc"),
             SystemCall("madvise", SYS_madvise, because: "malloc"),
@@ -37,5 +37,7 @@ extension Confinement {
         private static let oldWaiting: [SystemCall] = []
     #endif
 
-    package static func enterAsRendezvous() -> [SystemError] { enter(keeping: 0, rendezvousCalls) }
+    package static func enterAsRendezvous() -> [SystemError] {
+        confineProcess(keepingCapabilities: 0, allowing: rendezvousCalls)
+    }
 }

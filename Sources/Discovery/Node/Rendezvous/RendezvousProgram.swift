@@ -38,6 +38,6 @@ enum RendezvousProgram {
     }
 
     private static func socketDomainAndType(of descriptor: Int32) -> [Int32] {
-        [SO_DOMAIN, SO_TYPE].map { Socket.value(.general($0), of: descriptor) ?? -1 }
+        [SO_DOMAIN, SO_TYPE].map { Socket.value(.socketLevel($0), of: descriptor) ?? -1 }
     }
 }

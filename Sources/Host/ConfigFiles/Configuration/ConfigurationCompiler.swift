@@ -93,7 +93,7 @@ package struct ConfigurationCompiler {
             collectingProblem { () throws(ConfigurationProblem) in
                 let text = try ConfigurationCompiler.text(value, "namespace")
                 return try value.withErrorLine { () throws(ConfigurationError) in
-                    try ConfigurationGrammar.namespace(text)
+                    try ConfigurationGrammar.parseNamespace(text)
                 }
             }.map { namespace = $0 }
         }
@@ -106,7 +106,7 @@ package struct ConfigurationCompiler {
         let workload = collectingProblem { () throws(ConfigurationProblem) in
             let name = try ConfigurationCompiler.text(named, "workload")
             return try named.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.workload(namespace: own, name: name)
+                try ConfigurationGrammar.parseWorkloadName(namespace: own, name: name)
             }
         }
         // If the name is invalid, continue with a placeholder, so that errors in the other keys are reported too.
@@ -129,7 +129,7 @@ package struct ConfigurationCompiler {
     ///
     /// - Parameter line: the line of the file's first key, used if the contradiction belongs to no entry.
     private func problem(
-        _ contradiction: WorkloadConfiguration.Contradiction, in line: Int
+        _ contradiction: WorkloadConfiguration.ValidationIssue, in line: Int
     ) -> ConfigurationProblem {
         let lines = lines[contradiction.key] ?? []
         return ConfigurationProblem(

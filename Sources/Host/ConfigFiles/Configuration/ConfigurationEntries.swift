@@ -15,7 +15,7 @@ extension ConfigurationCompiler {
         if let led = values.removeValue(forKey: "to") {
             let number = try self.text(led, "to")
             target = try led.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.port(number)
+                try ConfigurationGrammar.parsePort(number)
             }
         }
         guard let port = values.removeValue(forKey: "port") else {
@@ -29,7 +29,7 @@ extension ConfigurationCompiler {
         let name = try self.text(named, "protocol")
         let http = HTTPProtocol(rawValue: name.lowercased())
         let flowProtocol = try named.withErrorLine { () throws(ConfigurationError) in
-            http != nil ? .tcp : try ConfigurationGrammar.flowProtocol(name)
+            http != nil ? .tcp : try ConfigurationGrammar.parseFlowProtocol(name)
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
             throw ConfigurationProblem(
@@ -111,13 +111,13 @@ extension ConfigurationCompiler {
             let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
             for item in items { fields.append((key, try text(item, key))) }
         }
-        return Site.text(of: fields)
+        return Site.encodeFields(fields)
     }
 
     /// Parses an `accepts` entry such as `{from: client, ports: [8080], requests: ["GET /items/*"]}`.
     static func parseAcceptsEntry(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: NameResolutionContext
-    ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
+    ) throws(ConfigurationProblem) -> WorkloadConfiguration.AcceptRule {
         var values = try uniqueKeys(pairs, known: ["from", "ports", "requests"], what: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
             throw ConfigurationProblem(
@@ -126,9 +126,9 @@ extension ConfigurationCompiler {
         }
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
         let text = try text(from, "from")
-        return WorkloadConfiguration.Accept(
+        return WorkloadConfiguration.AcceptRule(
             from: try from.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.pattern(
+                try ConfigurationGrammar.parseWorkloadPattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)
             },
             ports: ports, requests: try values["requests"].map(requests) ?? [])
@@ -148,7 +148,7 @@ extension ConfigurationCompiler {
             _ = try item.withErrorLine { () throws(ConfigurationError) in try RequestRule(parsing: rule) }
             texts.append(rule)
         }
-        return try value.withErrorLine { () throws(ConfigurationError) in try RequestRule.list(texts) }
+        return try value.withErrorLine { () throws(ConfigurationError) in try RequestRule.parseList(texts) }
     }
 
     /// Parses a list of ports, or a single port.
@@ -225,7 +225,8 @@ extension ConfigurationCompiler {
 
     package static func parsePort(_ value: YAMLValue) throws(ConfigurationProblem) -> UInt16 {
         let text = try text(value, "a port")
-        return try value.withErrorLine { () throws(ConfigurationError) in try ConfigurationGrammar.port(text)
+        return try value.withErrorLine { () throws(ConfigurationError) in
+            try ConfigurationGrammar.parsePort(text)
         }
     }
 }

@@ -17,13 +17,13 @@ extension ConfigurationCompiler {
         case .text:
             let text = try text(value, "health")
             return try value.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.healthCheck(text)
+                try ConfigurationGrammar.parseHealthCheck(text)
             }
         case .list(let items):
             var words: [String] = []
             for item in items { words.append(try text(item, "health", allowsEmpty: !words.isEmpty)) }
             return try value.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.healthCheck(words: words)
+                try ConfigurationGrammar.parseHealthCheck(words: words)
             }
         case .mapping(let pairs): return try healthCheck(pairs, line: value.line)
         }
@@ -58,7 +58,7 @@ extension ConfigurationCompiler {
             guard let value = values[name] else { return }
             let text = try text(value, name)
             check[keyPath: place] = try value.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.duration(text)
+                try ConfigurationGrammar.parseDuration(text)
             }
         }
         try read("interval", \.interval)

@@ -33,16 +33,16 @@ package enum PolicyGrammar {
     package static func pattern(
         _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
-        let isWhole = if case .workload = MeshNames.parse(text, namespace: "") { true } else { false }
+        let isWhole = if case .workload = MeshDNSNames.parse(text, namespace: "") { true } else { false }
         guard text.contains("/") || isWhole else {
             var spelled = text == "*" ? "*/*, or default/*" : "default/\(text)"
-            if case .workload(let name) = MeshNames.parse(text, namespace: "default") {
+            if case .workload(let name) = MeshDNSNames.parse(text, namespace: "default") {
                 spelled = name.description
             }
             throw ConfigurationError(
                 "\"\(text)\" has no namespace, which a policy requires", fix: "write \(spelled)")
         }
-        return try ConfigurationGrammar.pattern(text, namespace: "", trustDomain: trustDomain)
+        return try ConfigurationGrammar.parseWorkloadPattern(text, namespace: "", trustDomain: trustDomain)
     }
 
     package static func pattern(
@@ -66,7 +66,7 @@ package enum PolicyGrammar {
                     "\"\(text)\" is a pattern, and a revocation is permanent",
                     fix: "list each identity, or lock the pattern")
             }
-            return .identity(try ConfigurationGrammar.workload(namespace: space, name: name))
+            return .identity(try ConfigurationGrammar.parseWorkloadName(namespace: space, name: name))
         case "instance":
             guard let instance = [UInt8](hex: text).flatMap(InstanceID.init) else {
                 throw ConfigurationError(

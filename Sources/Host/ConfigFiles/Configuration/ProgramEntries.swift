@@ -11,7 +11,7 @@ extension ConfigurationCompiler {
     ) throws(ConfigurationProblem) -> WorkloadProgram {
         let label = try text(name, "programs")
         let checked = try name.withErrorLine { () throws(ConfigurationError) in
-            try ConfigurationGrammar.programName(label)
+            try ConfigurationGrammar.validateProgramName(label)
         }
         guard case .mapping(let pairs) = value.content else {
             return WorkloadProgram(name: checked, command: try command(value, of: checked))
@@ -42,7 +42,7 @@ extension ConfigurationCompiler {
         if let value = values["restart"] {
             let word = try text(value, "restart")
             program.restart = try value.withErrorLine { () throws(ConfigurationError) in
-                try ConfigurationGrammar.restartPolicy(word)
+                try ConfigurationGrammar.parseRestartPolicy(word)
             }
         }
         if let value = values["health"] { program.health = try healthCheck(value) }
@@ -88,7 +88,7 @@ extension ConfigurationCompiler {
         if case .list(let items) = value.content {
             for item in items { words.append(try text(item, name, allowsEmpty: !words.isEmpty)) }
         } else {
-            words = ConfigurationGrammar.words(ofCommand: try text(value, name))
+            words = ConfigurationGrammar.commandArguments(from: try text(value, name))
         }
         guard !words.isEmpty, !words.contains(where: { $0.utf8.contains(0) }) else {
             throw ConfigurationProblem(
@@ -101,7 +101,7 @@ extension ConfigurationCompiler {
     private static func environment(_ value: YAMLValue) throws(ConfigurationProblem) -> [String] {
         var variables: [String] = []
         for (text, line) in try pairs(value, "environment") {
-            guard let variable = try? ConfigurationGrammar.environmentVariable(text) else {
+            guard let variable = try? ConfigurationGrammar.parseEnvironmentVariable(text) else {
                 throw ConfigurationProblem(
                     line: line, "\"\(text)\" is not a valid environment variable",
                     fix: "write {NAME: value}")

@@ -21,7 +21,7 @@ package struct DeviceCatalog {
     package init(_ directories: [String]) {
         self.directories = directories
         for path in directories.flatMap({ directory in
-            FileBytes.names(in: directory).map { "\(directory)/\($0)" }
+            FileBytes.entryNames(inDirectory: directory).map { "\(directory)/\($0)" }
         })
         where [".json", ".yaml", ".yml"].contains(where: path.hasSuffix) {
             do {
@@ -35,17 +35,17 @@ package struct DeviceCatalog {
         }
     }
 
-    package func edits(of names: [String]) -> DeviceEdits {
-        var edits = DeviceEdits()
+    package func edits(of names: [String]) -> CDIContainerEdits {
+        var edits = CDIContainerEdits()
         var chosen: [Int: [String]] = [:]
         for text in names {
             let found = devices(called: text)
-            guard !found.isEmpty else { return DeviceEdits(failure: notFoundMessage(of: text)) }
+            guard !found.isEmpty else { return CDIContainerEdits(failure: notFoundMessage(of: text)) }
             for (name, file) in found { chosen[file, default: []].append(name) }
         }
         for (index, names) in chosen.sorted(by: { $0.key < $1.key }) {
             do { try files[index].content.add(names, to: &edits) } catch {
-                return DeviceEdits(failure: "\(files[index].path):\(error.line): \(error.error)")
+                return CDIContainerEdits(failure: "\(files[index].path):\(error.line): \(error.error)")
             }
         }
         edits.links += DeviceCatalog.libraryLinks(of: edits.readOnlyMounts)
@@ -55,7 +55,7 @@ package struct DeviceCatalog {
 
     /// Replaces the system library directories in LD_LIBRARY_PATH with one directory of symlinks to the driver's files, because a
     /// system directory would take precedence over a program's own libraries.
-    private static func linkSystemLibraries(_ edits: inout DeviceEdits) {
+    private static func linkSystemLibraries(_ edits: inout CDIContainerEdits) {
         let linked = "/usr/lib/mesh-devices"
         let systems: [String] = edits.libraryDirectories.filter {
             $0.hasSuffix("-linux-gnu") || ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].contains($0)
@@ -66,13 +66,13 @@ package struct DeviceCatalog {
             guard let slash = path.lastIndex(of: "/"), systems.contains(String(path[..<slash])) else {
                 continue
             }
-            edits.links.append(DeviceEdits.Mount(path, at: linked + path[slash...]))
+            edits.links.append(CDIContainerEdits.Mount(path, at: linked + path[slash...]))
         }
     }
 
     /// Returns the devices that match a CDI name. The name `all` means every device of a kind, unless a device has that name.
     private func devices(called text: String) -> [(name: String, file: Int)] {
-        guard case .described(let wanted, let name)? = try? Device(parsing: text) else { return [] }
+        guard case .described(let wanted, let name)? = try? HostDevice(parsing: text) else { return [] }
         var kinds: [String: [String: Int]] = [:]
         for (index, file) in files.map(\.content).enumerated()
         where file.kind == wanted || file.kind.hasSuffix("/" + wanted) {
@@ -97,7 +97,7 @@ package struct DeviceCatalog {
 
     /// Returns the soname symlinks that ldconfig would create in the image, such as libcuda.so.1 for libcuda.so.550.78. A link is
     /// returned only if the host has the same link.
-    private static func libraryLinks(of mounts: [DeviceEdits.Mount]) -> [DeviceEdits.Mount] {
+    private static func libraryLinks(of mounts: [CDIContainerEdits.Mount]) -> [CDIContainerEdits.Mount] {
         func split(_ path: String) -> (directory: String, name: String) {
             let slash = path.lastIndex(of: "/") ?? path.startIndex
             return (String(path[..<slash]), String(path[slash...].dropFirst()))
@@ -112,7 +112,7 @@ package struct DeviceCatalog {
                 "\(parts[0]).so.\($0)"
             }
             return names.first { $0 != source.name && isSameFile("\(source.directory)/\($0)", mount.source) }
-                .map { DeviceEdits.Mount(target.name, at: "\(target.directory)/\($0)") }
+                .map { CDIContainerEdits.Mount(target.name, at: "\(target.directory)/\($0)") }
         }
     }
 
@@ -124,7 +124,7 @@ package struct DeviceCatalog {
     }
 }
 
-extension DeviceEdits {
+extension CDIContainerEdits {
     fileprivate init(failure: String) {
         self.init()
         self.failure = failure

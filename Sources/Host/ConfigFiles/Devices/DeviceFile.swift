@@ -32,11 +32,11 @@ struct DeviceFile {
     }
 
     /// Adds the environment, groups, device nodes and mounts that the named devices need to `edits`.
-    func add(_ names: [String], to edits: inout DeviceEdits) throws(ConfigurationProblem) {
+    func add(_ names: [String], to edits: inout CDIContainerEdits) throws(ConfigurationProblem) {
         let chosen = [common] + devices.filter { names.contains($0.name) }.map(\.edits)
         for case let part? in chosen {
             edits.environment += part.texts("env").filter {
-                (try? ConfigurationGrammar.environmentVariable($0)) != nil
+                (try? ConfigurationGrammar.parseEnvironmentVariable($0)) != nil
             }
             edits.groups += part.texts("additionalGids").compactMap { UInt32($0) }.filter { $0 != 0 }
             for node in part.items("deviceNodes") {
@@ -49,12 +49,13 @@ struct DeviceFile {
         }
     }
 
-    private static func add(mount: YAMLValue, to edits: inout DeviceEdits) throws(ConfigurationProblem) {
+    private static func add(mount: YAMLValue, to edits: inout CDIContainerEdits) throws(ConfigurationProblem)
+    {
         let target = try mount.path("containerPath")
         if let type = mount["type"]?.text, !["", "bind", "none"].contains(type) {
             return edits.notes.append("the device's \(type) isn't mounted at \(target)")
         }
-        let place = DeviceEdits.Mount(try mount.path("hostPath"), at: target)
+        let place = CDIContainerEdits.Mount(try mount.path("hostPath"), at: target)
         if mount.texts("options").contains("ro") {
             edits.readOnlyMounts.append(place)
         } else {
@@ -62,7 +63,7 @@ struct DeviceFile {
         }
     }
 
-    private static func add(hook: YAMLValue, to edits: inout DeviceEdits) {
+    private static func add(hook: YAMLValue, to edits: inout CDIContainerEdits) {
         let words = hook.texts("args")
         func values(of flag: String) -> [String] {
             zip(words, words.dropFirst()).filter { $0.0 == flag }.map(\.1)
@@ -71,7 +72,8 @@ struct DeviceFile {
         if words.contains("create-symlinks") {
             for link in values(of: "--link") {
                 let parts = link.split(separator: "::").map(String.init)
-                guard parts.count == 2, let place = try? ConfigurationGrammar.volumeTarget(parts[1]) else {
+                guard parts.count == 2, let place = try? ConfigurationGrammar.parseMountTarget(parts[1])
+                else {
                     continue
                 }
                 edits.links.append(.init(parts[0], at: place))
@@ -108,7 +110,7 @@ extension YAMLValue {
 
     fileprivate func path(_ key: String) throws(ConfigurationProblem) -> String {
         let text = try requiredText(key)
-        guard let path = try? ConfigurationGrammar.volumeTarget(text) else {
+        guard let path = try? ConfigurationGrammar.parseMountTarget(text) else {
             throw ConfigurationProblem(
                 line: line, "\(key) \"\(text)\" is not a valid absolute path",
                 fix: "use a path below /, without ..")

@@ -37,7 +37,7 @@ package struct HostPeer {
     init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
         guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
             issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
-            bundle.root(of: issuer) != nil,
+            bundle.signingRoot(of: issuer) != nil,
             !issuer.revocableKeyIDs.contains(where: { revoked.contains($0) })
         else { return nil }
         self.host = host
@@ -98,7 +98,7 @@ package final class HostLink {
 
     package init(_ descriptor: Int32, isCaller: Bool, _ paths: MeshPaths) throws {
         self.isCaller = isCaller
-        _ = prepareBulkCipher()
+        _ = preloadLibcrypto()
         Socket.set(.noDelay, on: descriptor)
         stream = FramedStream(descriptor: descriptor)
         stream.setTimeout(seconds: HostLink.silenceSeconds)

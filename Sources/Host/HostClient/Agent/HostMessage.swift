@@ -146,7 +146,7 @@ package enum HostMessage: Equatable {
 
     /// Decodes a message. Extra trailing fields are ignored, because later versions may add some.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.message(bytes)
+        let (kind, fields) = try CBORFields.decodeMessage(bytes)
         switch kind {
         case 1:
             self = try .offer(

@@ -64,7 +64,7 @@ package final class SharedCaller {
         guard let launch else { return }
         _ = launch.drainStandardError()
         let current: TrustFiles? = try? TrustFiles(paths)
-        let hasEnded: Bool = Poll.events(of: Poll.Source(launch.channel, events: 0)) != 0
+        let hasEnded: Bool = Poll.pendingEvents(of: Poll.Source(launch.channel, events: 0)) != 0
         let isIdle: Bool =
             MonotonicTime.millisecondsExcludingSuspend() - usedAt > SharedCaller.idleMilliseconds
         if hasEnded || isIdle || current?.bundle != trust?.bundle || current?.issuer != trust?.issuer {
@@ -121,7 +121,7 @@ package final class SharedCaller {
         /// Connects to the host. Returns nil if the shared workload has exited or failed to start.
         func dial() throws -> Int32? {
             do { return try HostSocket.dial(host, over: descriptors[0]) } catch {
-                if Poll.events(of: Poll.Source(descriptors[0], events: 0)) != 0 { return nil }
+                if Poll.pendingEvents(of: Poll.Source(descriptors[0], events: 0)) != 0 { return nil }
                 throw error
             }
         }

@@ -110,7 +110,7 @@ package struct ExecSession {
         let count = recv(socket.descriptor, &buffer, buffer.count, 0)
         if count < 0, errno == EINTR { return nil }
         guard count > 0 else { return .workload }
-        switch try? ProgramReport(canonical: Array(buffer[..<count])) {
+        switch try? ProgramExecResult(canonical: Array(buffer[..<count])) {
         case .ended(let status)?: return .program(waitStatus: status)
         case .notStarted(let what, let fix, let code)?:
             throw CommandError(

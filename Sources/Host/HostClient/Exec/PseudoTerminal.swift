@@ -10,7 +10,7 @@ package struct PseudoTerminal {
     package let programs: Int32
 
     package init(owner: UInt32) throws(CommandError) {
-        guard let pair = TerminalPair() else {
+        guard let pair = PseudoTerminalPair() else {
             throw CommandError(
                 "can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or omit -t")
         }

@@ -24,16 +24,18 @@ package struct RunRecords {
     package func runs(in namespace: String) -> [OneOffRun] { launches(in: namespace).map(\.run) }
 
     private func launches(in namespace: String) -> [(run: OneOffRun, process: pid_t)] {
-        FileBytes.names(in: directory).filter { $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml") }
-            .compactMap { name in
-                // Check that the process's arguments name the config, because the process ID may have been reused.
-                guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
-                    FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
-                    let bytes = FileBytes.read(RunRecords.file(beside: "\(directory)/\(name)")),
-                    let run = JSON(parsing: bytes).flatMap(OneOffRun.init)
-                else { return nil }
-                return (run, process)
-            }
+        FileBytes.entryNames(inDirectory: directory).filter {
+            $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml")
+        }
+        .compactMap { name in
+            // Check that the process's arguments name the config, because the process ID may have been reused.
+            guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
+                FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
+                let bytes = FileBytes.read(RunRecords.file(beside: "\(directory)/\(name)")),
+                let run = JSON(parsing: bytes).flatMap(OneOffRun.init)
+            else { return nil }
+            return (run, process)
+        }
     }
 
     /// Stops the runs, and kills those that are left after the timeout.
@@ -47,7 +49,7 @@ package struct RunRecords {
         defer { for process in processes { close(process.handle) } }
         for (signal, milliseconds) in [(SIGTERM, timeoutMilliseconds), (SIGKILL, 10_000)] {
             let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
-            for process in processes where Poll.events(of: .input(process.handle)) == 0 {
+            for process in processes where Poll.pendingEvents(of: .input(process.handle)) == 0 {
                 kill(process.id, signal)
             }
             let haveEnded: Bool = processes.allSatisfy {

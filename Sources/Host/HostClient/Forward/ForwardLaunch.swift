@@ -17,7 +17,7 @@ package struct ForwardLaunch {
     package let channel: Int32
     /// The standard error of `mesh-launch`.
     package let errorOutput: Int32
-    private let lines: [(port: ForwardedPort, line: Publication)]
+    private let lines: [(port: ForwardedPort, line: PortPublication)]
 
     /// Starts the launcher in a separate process group. The terminal's signals then reach only `mesh forward`, which stops the
     /// launcher itself.
@@ -26,12 +26,13 @@ package struct ForwardLaunch {
     {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
-        let lines: [(port: ForwardedPort, line: Publication)] = ports.enumerated().map { index, port in
+        let lines: [(port: ForwardedPort, line: PortPublication)] = ports.enumerated().map { index, port in
             // Each publication needs a port number, so make one up for a listener that isn't bound to a host port.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
                 port,
-                Publication(address: port.address, port: number, target: port.calleePort, callee: port.callee)
+                PortPublication(
+                    address: port.address, port: number, target: port.calleePort, callee: port.callee)
             )
         }
         for (_, line) in lines { words += ["--publish", line.spellingWithOptions] }
@@ -40,7 +41,7 @@ package struct ForwardLaunch {
 
     /// Starts `mesh-launch` with `options`. The options must make the launcher signal readiness on its standard input, and exit
     /// when that socket is closed.
-    init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
+    init(_ options: [String], lines: [(port: ForwardedPort, line: PortPublication)] = [], in paths: MeshPaths)
         throws(CommandError)
     {
         self.lines = lines

@@ -44,7 +44,7 @@ package struct ForwardedPort: Equatable {
         // The remainder has the syntax of `publish`.
         let hasPort = last.utf8.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
         let place = (hasPort ? parts : parts + ["\(port.port)"]).joined(separator: ":")
-        guard let local = try? Publication(parsing: place), local.port == ServicePort(local.target, .tcp),
+        guard let local = try? PortPublication(parsing: place), local.port == ServicePort(local.target, .tcp),
             local.callee == nil
         else {
             throw wrong

@@ -29,7 +29,7 @@ package struct GuestInstance {
     ///
     /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID with at least four digits.
     package static func named(_ text: String, in paths: MeshPaths) -> [GuestInstance] {
-        let name: String = MeshNames.replacingUnderscores(text)
+        let name: String = MeshDNSNames.replacingUnderscores(text)
         return all(in: paths).filter {
             [$0.workload.description, $0.workload.name].contains(name)
                 || name.count >= 4 && $0.id.bytes.hex.hasPrefix(name.lowercased())

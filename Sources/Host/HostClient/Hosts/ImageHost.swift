@@ -24,7 +24,7 @@ package enum ImageHost {
     package static func startServer(_ runner: RunnerClient) {
         let paths = runner.paths
         guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
-            FileStatus(paths.managedDirectory(name)) == nil,
+            FileStatus(paths.managedWorkloadDirectory(name)) == nil,
             let program = ProgramSearch.findMeshProgram("mesh")
         else { return }
         let blobs = paths.imageBlobsDirectory + "/sha256"

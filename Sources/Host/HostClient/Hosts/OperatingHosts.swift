@@ -54,7 +54,8 @@ package enum OperatingHosts {
     /// Returns a finding if this host could take part in deployments but doesn't yet. Under an earlier release, the inviting host
     /// took part only after its first `mesh apply`.
     private static func participationFindings(_ paths: MeshPaths) -> [Finding] {
-        guard DomainHosts.canJoinDeployments(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
+        guard DomainHosts.canJoinDeployments(paths),
+            FileStatus(paths.managedWorkloadDirectory(.domainStore)) == nil,
             let host = ImageHost.ownName(paths)
         else { return [] }
         return [

@@ -57,7 +57,7 @@ package struct OperatorKey {
     ) -> String? {
         if certificate.kind != .placement { return "it is not an operator key certificate" }
         if certificate.signingKey != key { return "it was issued for a different key" }
-        guard bundle.root(of: certificate) != nil else {
+        guard bundle.signingRoot(of: certificate) != nil else {
             return "it is not signed by a root in the trust bundle"
         }
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
@@ -138,8 +138,8 @@ extension KeyFiles {
         _ kind: CertificateContents.Kind, _ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths
     ) -> [UInt8] {
         let issuer = (try? KeyFiles.readKey(paths.issuerKeyFile)).map { SigningKeyPair(seed: $0) }
-        return PolicyKeyRequest(
+        return OperatingKeyRequest(
             domain: bundle.id, key: key.publicKey, host: issuer?.publicKey, kind: kind
-        ).signed(by: key, on: issuer)
+        ).signed(by: key, hostIssuer: issuer)
     }
 }

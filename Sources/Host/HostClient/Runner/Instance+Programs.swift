@@ -12,7 +12,7 @@ extension Instance {
         let bytes = directory(ofLauncher: launcher, in: paths).flatMap { directory in
             try? FileContent.read(directory + "/" + MeshPaths.programsName, atMost: 1 << 16)
         }
-        return bytes.flatMap { ProgramStatus.read($0) } ?? []
+        return bytes.flatMap { ProgramStatus.decodeList($0) } ?? []
     }
 
     package static func directory(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
@@ -33,8 +33,9 @@ extension Instance {
         guard let paths, let name = try? WorkloadName(argument: workload),
             let launcher = Instance.launcherRecord(in: directory)?.process
         else { return nil }
-        let parent = FilePath.directory(of: paths.managedDirectory(name))
-        for entry in FileBytes.names(in: parent) where InstanceName(entry).workload == name.name {
+        let parent = FilePath.directory(of: paths.managedWorkloadDirectory(name))
+        for entry in FileBytes.entryNames(inDirectory: parent) where InstanceName(entry).workload == name.name
+        {
             let record = (try? FileContent.read("\(parent)/\(entry)/launch", atMost: 256)) ?? []
             if record.starts(with: "\(launcher) ".utf8) { return InstanceName(entry).number ?? 0 }
         }

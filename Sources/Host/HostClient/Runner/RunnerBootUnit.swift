@@ -58,7 +58,7 @@ package struct RunnerBootUnit {
             unit.isRoot
             ? ["/etc/systemd/system"] : ["\(unit.home)/.config/systemd/user", "/etc/systemd/user"]
         return directories.contains { directory in
-            FileBytes.names(in: directory).contains {
+            FileBytes.entryNames(inDirectory: directory).contains {
                 $0.hasSuffix(".target.wants") && access("\(directory)/\($0)/\(unit.name)", F_OK) == 0
             }
         }

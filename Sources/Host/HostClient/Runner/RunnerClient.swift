@@ -113,7 +113,7 @@ package final class RunnerClient {
     {
         if let client = try connectIfCompatible(directories.paths) { return client }
         let directoryPaths = [directories.paths.managedDirectory, directories.paths.ordersDirectory(.host)]
-        return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty }
+        return directoryPaths.allSatisfy { FileBytes.entryNames(inDirectory: $0).isEmpty }
             ? nil : try connectOrStart(directories)
     }
 

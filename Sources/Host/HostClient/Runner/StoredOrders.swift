@@ -48,14 +48,14 @@ package enum StoredOrders {
     /// Returns the specs of all workloads, including those that an earlier release manages without an order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
-        for namespace in FileBytes.names(in: paths.managedDirectory) {
-            for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
+        for namespace in FileBytes.entryNames(inDirectory: paths.managedDirectory) {
+            for name in FileBytes.entryNames(inDirectory: "\(paths.managedDirectory)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
                 specs[workload] = WorkloadSpec.stored(workload, in: paths)
             }
         }
         for scope in [OrderScope.domain, .host] {
-            for key in FileBytes.names(in: paths.ordersDirectory(scope))
+            for key in FileBytes.entryNames(inDirectory: paths.ordersDirectory(scope))
             where key.hasPrefix(PlacementOrder.keyPrefix) {
                 if let spec = order(key, scope, in: paths)?.spec { specs[spec.workload] = spec }
             }
@@ -67,7 +67,7 @@ package enum StoredOrders {
 extension WorkloadSpec {
     /// Returns the stored spec of the workload's first instance on this host, or nil if there is none.
     package static func stored(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        stored(in: paths.managedDirectory(workload))
+        stored(in: paths.managedWorkloadDirectory(workload))
     }
 
     package static func stored(in directory: String) -> WorkloadSpec? {

@@ -43,7 +43,7 @@ package struct AdminAnswer: Hashable, Sendable {
     ///   - bytes: the bytes received so far.
     ///   - isEnd: whether the other side has closed the connection.
     static func read(_ bytes: [UInt8], isEnd: Bool) -> ParseResult {
-        guard let (lines, rest) = HTTPMessageHead.split(bytes) else {
+        guard let (lines, rest) = HTTPMessageHead.splitAtEmptyLine(bytes) else {
             return isEnd || bytes.count > 65_536 ? .malformed : .incomplete
         }
         let head = HTTPMessageHead(parsing: lines)

@@ -33,23 +33,23 @@ package enum AdminClient {
     package static func send(
         _ questions: [(socket: String, request: AdminQuery)], timeout: Int = AdminClient.timeout
     ) -> [Result<AdminAnswer, AdminFailure>] {
-        var calls: [HTTPClient.Call] = []
+        var calls: [HTTPClient.PendingHTTPRequest] = []
         let indices = questions.map { question -> Result<Int, AdminFailure> in
             guard let socket = Socket.connected(to: question.socket, isBlocking: false) else {
                 let code = errno
                 return .failure([ECONNREFUSED, ENOENT, ENOTDIR].contains(code) ? .gone : .unreachable(code))
             }
-            calls.append(HTTPClient.Call(question.request.encoded, on: socket))
+            calls.append(HTTPClient.PendingHTTPRequest(question.request.encoded, on: socket))
             return .success(calls.count - 1)
         }
-        calls = HTTPClient.run(calls, milliseconds: timeout) {
+        calls = HTTPClient.performConcurrently(calls, milliseconds: timeout) {
             $0.count > AdminAnswer.bytesMaximum || AdminAnswer.read($0, isEnd: false) != .incomplete
         }
         for call in calls { close(call.socket) }
         return indices.map { index in index.flatMap { answer(of: calls[$0]) } }
     }
 
-    private static func answer(of call: HTTPClient.Call) -> Result<AdminAnswer, AdminFailure> {
+    private static func answer(of call: HTTPClient.PendingHTTPRequest) -> Result<AdminAnswer, AdminFailure> {
         switch AdminAnswer.read(call.received, isEnd: call.hasEnded) {
         case .complete(let answer): .success(answer)
         case .malformed: .failure(call.received.isEmpty ? .gone : .malformed)

@@ -29,10 +29,10 @@ package enum Destination: Equatable {
         else { throw wrong }
         var host = text[..<colon].lowercased()
         if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
-        if NetworkLiteral.isAddress(host) {
+        if NetworkAddressSyntax.isAddress(host) {
             self = .outside(host: host, port)
         } else if host.contains("/") || !host.contains(".") {
-            let parts = MeshNames.replacingUnderscores(host).split(
+            let parts = MeshDNSNames.replacingUnderscores(host).split(
                 separator: "/", omittingEmptySubsequences: false
             )
             .map(String.init)
@@ -42,7 +42,7 @@ package enum Destination: Equatable {
             else { throw wrong }
             self = .workload(name, port)
         } else {
-            switch MeshNames.parse(host, namespace: namespace) {
+            switch MeshDNSNames.parse(host, namespace: namespace) {
             case .workload(let name): self = .workload(name, port)
             case .version(let name, _), .instance(let name, _): self = .workload(name, port)
             case .meshOther: throw wrong

@@ -89,7 +89,9 @@ extension Instance {
 
     /// Returns the directories of all instances, including those that have exited.
     package static func directories(in paths: MeshPaths) -> [String] {
-        let own = FileBytes.names(in: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
+        let own = FileBytes.entryNames(inDirectory: paths.instancesDirectory).map {
+            paths.instancesDirectory + "/" + $0
+        }
         return geteuid() == 0 ? own + otherUsersDirectories(paths) : own
     }
 
@@ -97,10 +99,11 @@ extension Instance {
     /// control these directories.
     private static func otherUsersDirectories(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
-        return FileBytes.names(in: top).flatMap { user -> [String] in
+        return FileBytes.entryNames(inDirectory: top).flatMap { user -> [String] in
             guard let owner = uid_t(user) else { return [] }
             let instances = "\(top)/\(user)/instances"
-            return FileBytes.names(in: instances).map { instances + "/" + $0 }.filter { directory in
+            return FileBytes.entryNames(inDirectory: instances).map { instances + "/" + $0 }.filter {
+                directory in
                 let socket = directory + "/" + MeshPaths.adminSocketName
                 return hasKindAndOwner(instances, S_IFDIR, owner)
                     && hasKindAndOwner(directory, S_IFDIR, owner)
@@ -150,7 +153,7 @@ extension Instance {
         if case let one = InstanceName(text), let wanted = one.number {
             return matchesName(one.workload) && number == wanted
         }
-        let name = MeshNames.replacingUnderscores(text)
+        let name = MeshDNSNames.replacingUnderscores(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))
             // If the sidecar doesn't respond, only the first 16 digits of the ID are known.
@@ -163,18 +166,18 @@ extension Instance {
     /// sidecar has stored.
     package func workload(at address: String) -> WorkloadName? {
         guard let address = Instance.parseAddress(address), let table = addressTable else { return nil }
-        return table.v4(of: address).flatMap(table.workload(at:))
+        return table.ipv4Address(for: address).flatMap(table.workload(at:))
     }
 
     /// Returns the IPv4 equivalent of `address` in this instance's virtual address range, or nil for an address outside the mesh.
     package func meshAddress(_ address: IPAddress) -> UInt32? {
-        guard let table = addressTable, let number = table.v4(of: address) else { return nil }
-        return MeshRange(containing: number) == table.range ? number : nil
+        guard let table = addressTable, let number = table.ipv4Address(for: address) else { return nil }
+        return VirtualAddressRange(containing: number) == table.range ? number : nil
     }
 
-    private var addressTable: VirtualAddresses? {
+    private var addressTable: VirtualAddressTable? {
         let path: String = directory + "/" + MeshPaths.addressesName
-        return try? VirtualAddresses(
+        return try? VirtualAddressTable(
             canonical: FileContent.read(path, atMost: Instance.addressesBytesMaximum))
     }
 

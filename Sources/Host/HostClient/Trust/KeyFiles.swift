@@ -19,7 +19,7 @@ package enum KeyFiles {
         let isNew = mkdir(path, 0o700) == 0
         if isNew || errno == EEXIST {
             if isNew, owner != geteuid() { chown(path, owner, gid_t.max) }
-            if isNew, Durable.sync(path) { Durable.syncDirectoryEntry(path) }
+            if isNew, DurableFileOperations.sync(path) { DurableFileOperations.syncDirectoryEntry(path) }
             if Directory.isPrivate(path, owner: geteuid()) || Directory.isPrivate(path, owner: owner) {
                 return
             }

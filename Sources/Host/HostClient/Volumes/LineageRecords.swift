@@ -14,8 +14,8 @@ package struct LineageRecords {
 
     package var all: [String: LineageRecord] {
         var records: [String: LineageRecord] = [:]
-        for namespace in FileBytes.names(in: paths.lineageDirectory) {
-            for name in FileBytes.names(in: file(namespace)) where !name.hasPrefix(".") {
+        for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
+            for name in FileBytes.entryNames(inDirectory: file(namespace)) where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
             }
         }
@@ -56,7 +56,7 @@ package struct LineageRecords {
         try PrivateDirectory.make(directory, in: paths)
         let draft = "\(directory)/.\(getpid())"
         do { try FileBytes.replace(path, with: bytes, draft: draft) } catch {
-            guard FileBytes.replaceOrOverwrite(path, with: bytes), Durable.sync(path) else {
+            guard FileBytes.replaceOrOverwrite(path, with: bytes), DurableFileOperations.sync(path) else {
                 throw WriteFailure.unwritable(path, code: error.code)
             }
         }
@@ -64,7 +64,7 @@ package struct LineageRecords {
 
     func removeRecord(_ volume: String) {
         unlink(parentLink(of: volume))
-        if unlink(file(volume)) == 0 { _ = Durable.syncDirectoryEntry(file(volume)) }
+        if unlink(file(volume)) == 0 { _ = DurableFileOperations.syncDirectoryEntry(file(volume)) }
     }
 
     /// Returns the path of a symlink to the real directory that contained a bind mount at its last start.

@@ -20,10 +20,11 @@ package struct VolumeRecords {
     package static var currentMilliseconds: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     package var all: [VolumeRecord] {
-        FileBytes.names(in: paths.volumeRecordsDirectory).filter { !$0.contains(".") }.compactMap { name in
-            let bytes = try? FileContent.read("\(paths.volumeRecordsDirectory)/\(name)", atMost: 1 << 16)
-            return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
-        }
+        FileBytes.entryNames(inDirectory: paths.volumeRecordsDirectory).filter { !$0.contains(".") }
+            .compactMap { name in
+                let bytes = try? FileContent.read("\(paths.volumeRecordsDirectory)/\(name)", atMost: 1 << 16)
+                return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
+            }
     }
 
     package func record(of volume: String) -> VolumeRecord? {
@@ -55,12 +56,12 @@ package struct VolumeRecords {
     }
 
     package func remove(_ record: VolumeRecord) {
-        if unlink(file(record)) == 0 { Durable.syncDirectoryEntry(file(record)) }
+        if unlink(file(record)) == 0 { DurableFileOperations.syncDirectoryEntry(file(record)) }
     }
 
     /// Deletes a volume's record, lineage record and frozen marker file. The records of copies are unaffected.
     package func removeRecords(_ volume: String) {
-        unlink(paths.frozenMarkerFile(of: volume))
+        unlink(paths.generatedVolumeMarkerFile(of: volume))
         LineageRecords(paths: paths).removeRecord(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }

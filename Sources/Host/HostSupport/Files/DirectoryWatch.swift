@@ -34,7 +34,7 @@ package final class DirectoryWatch {
 
     /// The number of watches that mesh may use: half of the user's limit, because other programs need some.
     package static var watchBudget: Int {
-        let limit = FileBytes.text("/proc/sys/fs/inotify/max_user_watches")
+        let limit = FileBytes.readText("/proc/sys/fs/inotify/max_user_watches")
         return (limit.flatMap { Int($0.filter(\.isNumber)) } ?? 8_192) / 2
     }
 

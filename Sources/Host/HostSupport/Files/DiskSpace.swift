@@ -33,11 +33,11 @@ package enum DiskSpace {
 
     /// Flushes the whole file system that contains `directory` to disk.
     package static func syncFileSystem(_ directory: String) throws {
-        guard Durable.syncFileSystem(of: directory) else { throw writeError(directory) }
+        guard DurableFileOperations.syncFileSystem(of: directory) else { throw writeError(directory) }
     }
 
     /// Flushes one file or directory to disk.
     package static func syncFile(_ path: String) throws {
-        guard Durable.sync(path) else { throw writeError(path) }
+        guard DurableFileOperations.sync(path) else { throw writeError(path) }
     }
 }

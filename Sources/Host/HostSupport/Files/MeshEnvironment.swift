@@ -25,7 +25,7 @@ extension MeshPaths {
 
     /// Selects the system-wide domain directory if these paths lead to the node that all users share.
     mutating func findDomain() {
-        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
+        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
             domain = MeshPaths.systemDomain
         }
     }
@@ -54,6 +54,7 @@ package func ownHostName() -> String {
 package enum MeshEnvironment {
     /// Whether this process runs inside a workload, which is detected by /etc/resolv.conf naming the mesh's resolver.
     package static var isInsideWorkload: Bool {
-        WorkloadResolver.isConfigured(in: (try? FileContent.read("/etc/resolv.conf", atMost: 1 << 16)) ?? [])
+        WorkloadResolvConf.isWorkloadResolvConf(
+            (try? FileContent.read("/etc/resolv.conf", atMost: 1 << 16)) ?? [])
     }
 }

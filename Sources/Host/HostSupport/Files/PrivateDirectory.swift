@@ -22,7 +22,7 @@ package enum PrivateDirectory {
     }
 
     private static func makeMissing(_ path: String) throws(CommandError) {
-        do { try Directory.make(path, parentMode: 0o755) } catch {
+        do { try Directory.createWithParents(path, parentMode: 0o755) } catch {
             throw WriteFailure.unwritable(error.path, code: error.code)
         }
     }

@@ -57,7 +57,7 @@ package enum SecretSources {
                 fix: "install it; only this machine needs it (docs/guides/secrets.md)", exitCode: 2)
         }
         let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.directory] + command.words
-        guard let (status, output) = ChildProcess(words).output(upTo: bytesMaximum + 1) else {
+        guard let (status, output) = ChildProcess(words).runCapturingOutput(upTo: bytesMaximum + 1) else {
             throw CommandError("cannot start /bin/sh: \(errorText(errno))", fix: "try again")
         }
         return (status, output)

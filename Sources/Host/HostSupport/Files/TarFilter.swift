@@ -42,7 +42,7 @@ package struct TarFilter {
     private var pending: [UInt8] = []
     /// The number of bytes left of the current entry's content, including padding.
     private var remaining: Int = 0
-    private var overrides = TarHeader.Overrides()
+    private var overrides = TarHeader.ExtensionOverrides()
     private var hasEnded: Bool = false
     /// The stream's directories by their path below the top-level entry, and whether each already exists at the receiver.
     private var directories: [Path: Bool] = [:]
@@ -87,7 +87,7 @@ package struct TarFilter {
         guard header.size <= TarHeader.extensionBytesMaximum else {
             throw Refusal(reason: "a tar header is too long")
         }
-        return TarHeader.blockBytes + TarHeader.padded(header.size)
+        return TarHeader.blockBytes + TarHeader.sizeRoundedToBlocks(header.size)
     }
 
     private mutating func processHeader(into output: inout [UInt8]) throws(Refusal) {
@@ -96,10 +96,11 @@ package struct TarFilter {
             return
         }
         guard !header.isExtension else {
-            return try overrides.add(header, pending[TarHeader.blockBytes...].prefix(header.size))
+            return try overrides.applyExtensionHeader(
+                header, pending[TarHeader.blockBytes...].prefix(header.size))
         }
         header.apply(overrides)
-        overrides = TarHeader.Overrides()
+        overrides = TarHeader.ExtensionOverrides()
         let path: Path = try self.path(header.name)
         let refusal = Refusal(
             reason: "\(TarFilter.text(header.name)) is under a symbolic link, or occurs twice")
@@ -107,7 +108,7 @@ package struct TarFilter {
             header.kind == .directory || directories[path] == nil
         else { throw refusal }
         switch header.kind {
-        case .file: remaining = TarHeader.padded(header.size)
+        case .file: remaining = TarHeader.sizeRoundedToBlocks(header.size)
         case .directory:
             let isParentThere: Bool = path.isEmpty || directories[Array(path.dropLast())] == true
             let exists: Bool = isParentThere && options.hasDirectory(outputPath(path))

@@ -30,7 +30,7 @@ package enum ConfinedParser {
     private static func confine(keeping connection: Int32, _ channel: Int32) {
         let last: Int32 = max(connection, channel, STDERR_FILENO)
         _ = mesh_close_range(UInt32(last + 1), .max)
-        Confinement.log(Confinement.enterAsParser())
+        Confinement.logFailures(Confinement.confineParserProcess())
         for descriptor in 0...last where descriptor != connection && descriptor != channel {
             close(descriptor)
         }

@@ -56,7 +56,8 @@ package struct HTTPRequest: Equatable {
 extension HTTPRequest: ParsedRequest {
     package var item: CBOR {
         .array([
-            .text(method), .texts(path), .members(query, as: CBOR.text), .members(headers, as: CBOR.text),
+            .text(method), .texts(path), .textKeyedMap(query, as: CBOR.text),
+            .textKeyedMap(headers, as: CBOR.text),
         ])
     }
 
@@ -64,7 +65,7 @@ extension HTTPRequest: ParsedRequest {
         let fields = try CBORFields(array: item, count: 4)
         method = try fields.text(0)
         path = try fields.texts(1)
-        query = try fields.members(2, as: \.asText)
-        headers = try fields.members(3, as: \.asText)
+        query = try fields.textKeyedMap(2, as: \.asText)
+        headers = try fields.textKeyedMap(3, as: \.asText)
     }
 }

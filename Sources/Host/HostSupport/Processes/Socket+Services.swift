@@ -24,7 +24,8 @@ extension ResolvedAddress {
     package init?(service: String) {
         let parts = service.split(separator: ":")
         guard parts.count == 2, let port = UInt16(parts[1]),
-            let first = try? ResolvedAddress.all(of: String(parts[0]), port: port, family: AF_INET).first
+            let first = try? ResolvedAddress.resolveAll(of: String(parts[0]), port: port, family: AF_INET)
+                .first
         else { return nil }
         self = first
     }

@@ -26,7 +26,7 @@ extension WorkloadName {
     /// Parses a name as an operator types it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance number is ignored.
     package init(argument text: String) throws(CommandError) {
         let parts = InstanceName(text).workload.split(separator: "/", omittingEmptySubsequences: false).map {
-            MeshNames.replacingUnderscores(String($0))
+            MeshDNSNames.replacingUnderscores(String($0))
         }
         guard parts.count <= 2,
             let name = try? WorkloadName(

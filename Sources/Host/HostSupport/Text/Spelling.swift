@@ -13,7 +13,7 @@ package enum Spelling {
 
     /// Returns the known word that is most similar to `word`, or nil if none is close.
     package static func nearest(to word: String, among known: [String]) -> String? {
-        SpellingSuggestion.nearest(to: word, among: known)
+        SpellingSuggestion.closestMatch(to: word, in: known)
     }
 
     /// Splits a command line into words, honouring simple quotes as a shell would. The result is used only in suggestions.

@@ -160,7 +160,7 @@ struct ComposeInspection {
     private static func unknownKeyRejection(_ entry: ComposeValue.Entry, _ keys: [ComposeKey])
         -> ComposeKey.Handling
     {
-        let near = SpellingSuggestion.nearest(to: entry.key, among: keys.map(\.name))
+        let near = SpellingSuggestion.closestMatch(to: entry.key, in: keys.map(\.name))
         let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
         return .refused(
             "unknown compose key \(entry.key)",

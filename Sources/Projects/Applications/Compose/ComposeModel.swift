@@ -119,7 +119,7 @@ extension ComposeModel {
         if numberKeys.contains(key), let number = Double(text), number.isFinite {
             return .literal(Int(exactly: number).map { "\($0)" } ?? "\(number)")
         }
-        if durationKeys.contains(key), let duration = try? ConfigurationGrammar.duration(text) {
+        if durationKeys.contains(key), let duration = try? ConfigurationGrammar.parseDuration(text) {
             return .text(durationText(ofMilliseconds: duration.milliseconds))
         }
         if byteKeys.contains(key), let bytes = try? value.bytes(String(key)) { return .text("\(bytes)") }

@@ -7,8 +7,8 @@ import Workloads
 struct ComposeNames {
     /// A service as seen by the other services in its networks. Computed once and shared, because each of those services needs it.
     final class Member {
-        let call: WorkloadConfiguration.Call
-        let accept: WorkloadConfiguration.Accept
+        let call: WorkloadConfiguration.CallRule
+        let accept: WorkloadConfiguration.AcceptRule
         /// The service's name in the file, in lower case.
         let key: String
         /// The service's name in the file, as an alias. Nil if the name is invalid or matches the workload's name, which already
@@ -20,14 +20,14 @@ struct ComposeNames {
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
             // Returns nil for a name that couldn't be looked up anyway.
             func known(_ name: String) -> NameAlias? {
-                try? ConfigurationGrammar.nameAlias("\(name)=\(workload)", namespace: workload.namespace)
+                try? ConfigurationGrammar.parseNameAlias("\(name)=\(workload)", namespace: workload.namespace)
             }
             call = .init(target: workload, port: nil)
             accept = .init(
                 from: IdentityPattern(namespace: .exactly(workload.namespace), name: .exactly(workload.name)),
                 ports: [])
             key = service.key.lowercased()
-            ownName = MeshNames.replacingUnderscores(key) == workload.name ? nil : known(service.key)
+            ownName = MeshDNSNames.replacingUnderscores(key) == workload.name ? nil : known(service.key)
             var names: [(String?, String?)] = ["container_name", "hostname"].map {
                 (service.value[$0]?.text, nil)
             }

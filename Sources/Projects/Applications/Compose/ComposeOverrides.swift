@@ -38,7 +38,7 @@ package struct ComposeOverrides: Sendable {
         namedServices.flatMap { root["services"]?[$0]?["profiles"]?.items.compactMap(\.text) ?? [] }
     }
 
-    func applied(to root: ComposeValue, of project: ProjectIdentity) throws(FileNote) -> ComposeValue {
+    func applied(to root: ComposeValue, of project: ComposeProjectIdentity) throws(FileNote) -> ComposeValue {
         guard let services = root["services"], case .mapping(let entries) = services.content else {
             return root
         }
@@ -70,7 +70,7 @@ package struct ComposeOverrides: Sendable {
         return whole
     }
 
-    private func applied(to entry: ComposeValue.Entry, _ project: ProjectIdentity) throws(FileNote)
+    private func applied(to entry: ComposeValue.Entry, _ project: ComposeProjectIdentity) throws(FileNote)
         -> ComposeValue
     {
         var service: ComposeValue = entry.value

@@ -165,7 +165,7 @@ extension ComposePlan {
     private static func program(of service: ComposeWorkload) throws(ConfigurationError) -> WorkloadProgram {
         let own = service.configuration
         var program = WorkloadProgram(
-            name: try ConfigurationGrammar.programName(own.workload.name), command: own.command)
+            name: try ConfigurationGrammar.validateProgramName(own.workload.name), command: own.command)
         program.image = own.image
         program.user = own.user
         program.restart = own.restart

@@ -11,7 +11,7 @@ extension ComposeProject {
         package let isExternal: Bool
     }
 
-    package var dockerName: String { ProjectIdentity.normalized(identity.name) }
+    package var dockerName: String { ComposeProjectIdentity.normalized(identity.name) }
 
     /// The named volumes, except those that `driver_opts` maps to a host directory or to tmpfs.
     package var namedVolumes: [NamedVolume] { volumes(withOptions: false) }

@@ -15,7 +15,7 @@ package struct ComposeProject: Sendable {
         /// The project name that the user gave, which overrides the files'.
         package var name: String?
         /// The project's identity, once it is known. Takes precedence over `name`.
-        @Boxed package var identity: ProjectIdentity?
+        @Boxed package var identity: ComposeProjectIdentity?
         package var home: String
         /// Parses a file into one tree per YAML document. Later documents override earlier ones.
         package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
@@ -54,7 +54,7 @@ package struct ComposeProject: Sendable {
         }
     }
 
-    @Boxed package private(set) var identity: ProjectIdentity
+    @Boxed package private(set) var identity: ComposeProjectIdentity
     package var name: String { identity.writtenName }
     package let directory: String
     /// The merged contents of all files.
@@ -77,17 +77,17 @@ package struct ComposeProject: Sendable {
     package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
         var loader = ComposeFileLoader(readerContext)
         let trees = try loader.trees(paths, directory: directory)
-        let identity: ProjectIdentity =
+        let identity: ComposeProjectIdentity =
             if let known = readerContext.identity { known } else {
-                ProjectIdentity(writtenName: try loader.name(in: trees, directory: directory).text)
+                ComposeProjectIdentity(writtenName: try loader.name(in: trees, directory: directory).text)
             }
         let named: String = identity.writtenName
         loader.writtenName = named
-        loader.variables["COMPOSE_PROJECT_NAME"] = ProjectIdentity.normalized(named)
+        loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProjectIdentity.normalized(named)
         let joined: ComposeValue = try readerContext.overrides.applied(
             to: try loader.mergedTree(trees), of: identity)
         let (root, steps) = try PreStartSteps.expanded(
-            joined.resolvingContainerNames(ofProject: ProjectIdentity.normalized(named)))
+            joined.resolvingContainerNames(ofProject: ComposeProjectIdentity.normalized(named)))
         // Validate `profiles` now. An invalid value would leave its service without profiles, and the service would then always start.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")

@@ -13,7 +13,7 @@ extension ComposeService {
                 }
             }
             let device = try item.withSourceLocation { () throws(ConfigurationError) in
-                try Device(parsing: text)
+                try HostDevice(parsing: text)
             }
             // Mount a device path as a volume, so that hosts of earlier releases can run the service too.
             guard case .path(let path, let target, let permissions) = device, !(path + target).contains(":")
@@ -49,7 +49,9 @@ extension ComposeService {
             for name in names {
                 let text = name.contains("=") ? name : "\(kind)=\(name)"
                 add(
-                    try item.withSourceLocation { () throws(ConfigurationError) in try Device(parsing: text) }
+                    try item.withSourceLocation { () throws(ConfigurationError) in
+                        try HostDevice(parsing: text)
+                    }
                 )
             }
         }
@@ -65,12 +67,12 @@ extension ComposeService {
         for name in names.split(separator: ",") where name != "void" && name != "none" {
             add(
                 try value.withSourceLocation { () throws(ConfigurationError) in
-                    try Device(parsing: "nvidia.com/gpu=\(name)")
+                    try HostDevice(parsing: "nvidia.com/gpu=\(name)")
                 })
         }
     }
 
-    private mutating func add(_ device: Device) {
+    private mutating func add(_ device: HostDevice) {
         if !configuration.image.devices.contains(device) { configuration.image.devices.append(device) }
     }
 }

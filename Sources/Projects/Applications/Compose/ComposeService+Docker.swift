@@ -10,7 +10,7 @@ extension ComposeService {
 
     mutating func mountDockerSocket(at target: String, _ item: ComposeValue) throws(FileNote) {
         let location = try item.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.volumeTarget(target)
+            try ConfigurationGrammar.parseMountTarget(target)
         }
         configuration.image.volumes.removeAll { $0.target == location }
         configuration.image.volumes.append(.dockerSocket(at: location))
@@ -38,8 +38,8 @@ extension ComposeWorkload {
         let own = (try? value["labels"]?.pairs()) ?? []
         let ports = (value["expose"]?.items ?? []).compactMap(\.text).joined(separator: " ")
         let notes = [
-            (DockerName.serviceLabel, service), (DockerName.portsLabel, ports),
-            (DockerName.nameLabel, value["container_name"]?.text ?? ""),
+            (DockerAPINames.serviceLabel, service), (DockerAPINames.portsLabel, ports),
+            (DockerAPINames.nameLabel, value["container_name"]?.text ?? ""),
         ]
         labels =
             own.map { "\($0.key)=\($0.value.text ?? "")" }.sorted()

@@ -133,7 +133,7 @@ extension ComposeService {
         let value = entry.value
         var source = Volume.Source.named(
             try value.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.volumeName(project.volumeName(entry))
+                try ConfigurationGrammar.parseVolumeName(project.volumeName(entry))
             })
         let driver = try value["driver"]?.string("driver") ?? "local"
         guard driver == "local" || driver.isEmpty else {
@@ -151,7 +151,7 @@ extension ComposeService {
             source = .path(value.source.absolutePath(device, home: readerContext.home))
         } else if type == "tmpfs" {
             let size = words.first { $0.hasPrefix("size=") }.flatMap {
-                ConfigurationGrammar.bytes(String($0.dropFirst(5)))
+                ConfigurationGrammar.parseByteCount(String($0.dropFirst(5)))
             }
             source = .memory(UInt64(size ?? 0))
         } else {
@@ -190,7 +190,7 @@ extension ComposeService {
             throw item.note("the path \(path) contains a colon or a comma", fix: "rename it")
         }
         let location = try item.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.volumeTarget(target)
+            try ConfigurationGrammar.parseMountTarget(target)
         }
         if case .path(let path) = source {
             workload.hostPaths.append(
@@ -312,7 +312,7 @@ extension ComposeService {
             }
             // Validate the name, because it becomes part of a path.
             let volume = try item.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.volumeName(
+                try ConfigurationGrammar.parseVolumeName(
                     "\(section).\(name)" + (hasOwner ? ".\(configuration.workload.name)" : ""))
             }
             var kept = ComposeWorkload.ManagedFile(name: volume, content: content)

@@ -30,7 +30,7 @@ extension ComposeService {
             if project.hasZeroReplicas(entry.key) { continue }
             let condition = try entry.value["condition"]?.string("condition") ?? "service_started"
             let need = try entry.value.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.startDependency(
+                try ConfigurationGrammar.parseStartDependency(
                     "\(workload.name):\(condition)", namespace: workload.namespace)
             }
             configuration.needs.removeAll { $0.workload == workload }
@@ -58,7 +58,7 @@ extension ComposeService {
                 // With `CMD-SHELL`, pass any additional words to the shell as its own arguments.
                 words.first == "CMD-SHELL" && words.count > 2
                     ? HealthCheck(test: .command(["/bin/sh", "-c"] + words.dropFirst()))
-                    : try ConfigurationGrammar.healthCheck(words: words)
+                    : try ConfigurationGrammar.parseHealthCheck(words: words)
             }
         }
         guard var check else {
@@ -86,7 +86,7 @@ extension ComposeService {
         guard let value, !value.isNull else { return nil }
         let text = try value.string(key)
         return try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.duration(text)
+            try ConfigurationGrammar.parseDuration(text)
         }
     }
 
@@ -101,7 +101,7 @@ extension ComposeService {
         }
         guard !text.isEmpty else { return }
         configuration.restart = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.restartPolicy(text)
+            try ConfigurationGrammar.parseRestartPolicy(text)
         }
         workload.forbidsRestart = configuration.restart == .never
     }
@@ -109,7 +109,7 @@ extension ComposeService {
     mutating func readStopSignal(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("stop_signal")
         configuration.image.stopSignal = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.stopSignal(text)
+            try ConfigurationGrammar.parseStopSignal(text)
         }
     }
 
@@ -129,7 +129,7 @@ extension ComposeService {
         guard let size = value["options"]?["max-size"]?.text else { return }
         let files = value["options"]?["max-file"]?.text.map { ",keep=\($0)" } ?? ""
         configuration.log = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.outputRetention(size + files)
+            try ConfigurationGrammar.parseOutputRetention(size + files)
         }
     }
 
@@ -138,7 +138,7 @@ extension ComposeService {
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("scale")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.instances(text)
+            try ConfigurationGrammar.parseInstanceCount(text)
         }
     }
 
@@ -155,7 +155,8 @@ extension ComposeService {
         }
         if let condition = try value["restart_policy"]?["condition"]?.string("condition") {
             // Also accept the values of `restart`, because existing files use them here.
-            let restart = condition == "any" ? .always : try? ConfigurationGrammar.restartPolicy(condition)
+            let restart =
+                condition == "any" ? .always : try? ConfigurationGrammar.parseRestartPolicy(condition)
             guard let restart else {
                 throw value.note(
                     "unknown condition \(condition)", fix: "use any, on-failure or none")
@@ -200,7 +201,7 @@ extension ComposeService {
                 .otherwise("hosts are selected only by name and label, not by \(text)"))
         }
         let condition = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.hostConstraint(label + text.dropFirst(subject.count))
+            try ConfigurationGrammar.parseHostConstraint(label + text.dropFirst(subject.count))
         }
         configuration.placement.conditions.append(condition)
     }

@@ -9,7 +9,7 @@ extension ComposeService {
         var limits = configuration.limits
         let text = try value.string(what)
         try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.limit("\(what)=\(text)", into: &limits)
+            try ConfigurationGrammar.parseResourceLimit("\(what)=\(text)", into: &limits)
         }
         configuration.limits = limits
     }

@@ -44,7 +44,8 @@ extension ComposeService {
     /// Adds an alias, given as `NAME=TARGET`. Skips a name that is already defined, or is invalid and so couldn't be looked up anyway.
     private mutating func addAlias(_ text: String) {
         guard
-            let name = try? ConfigurationGrammar.nameAlias(text, namespace: configuration.workload.namespace),
+            let name = try? ConfigurationGrammar.parseNameAlias(
+                text, namespace: configuration.workload.namespace),
             !configuration.names.contains(where: { $0.name == name.name })
         else { return }
         configuration.names.append(name)
@@ -107,7 +108,7 @@ extension ComposeService {
                     continue
                 }
                 let name = try item.withSourceLocation { () throws(ConfigurationError) in
-                    try ConfigurationGrammar.nameAlias(
+                    try ConfigurationGrammar.parseNameAlias(
                         "\(entry.key)=\(address)", namespace: configuration.workload.namespace)
                 }
                 guard case .address = name.target else {
@@ -153,7 +154,7 @@ extension ComposeService {
                 fix: "use a smaller range, and configure the program to match")
         }
         for (index, target) in entry.targets.enumerated() {
-            var publication = Publication(
+            var publication = PortPublication(
                 address: entry.address, port: ServicePort(target, entry.flowProtocol), target: target)
             if let published = entry.published, published.count == entry.targets.count {
                 publication.port = ServicePort(
@@ -240,7 +241,7 @@ struct PortEntry: Hashable {
 
     private static func flowProtocol(_ text: String, _ item: ComposeValue) throws(FileNote) -> FlowProtocol {
         try item.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.flowProtocol(text)
+            try ConfigurationGrammar.parseFlowProtocol(text)
         }
     }
 
@@ -248,7 +249,7 @@ struct PortEntry: Hashable {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
         let ports = try item.withSourceLocation { () throws(ConfigurationError) in
             var ports: [UInt16] = []
-            for end in ends { ports.append(try ConfigurationGrammar.port(end)) }
+            for end in ends { ports.append(try ConfigurationGrammar.parsePort(end)) }
             return ports
         }
         guard let first = ports.first, let last = ports.last, ports.count <= 2, first <= last else {

@@ -19,7 +19,7 @@ extension ComposeService {
                 }
                 for one in entry.value.items { fields.append((entry.key, try one.string(entry.key))) }
             }
-            texts.append(Site.text(of: fields))
+            texts.append(Site.encodeFields(fields))
         }
         return texts
     }

@@ -10,7 +10,7 @@ extension ComposeService {
     mutating func readState(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("state")
         let consistency = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.consistency(text)
+            try ConfigurationGrammar.parseConsistency(text)
         }
         guard consistency != .none else { return }
         try reportDroppedSettings(at: value)
@@ -20,7 +20,7 @@ extension ComposeService {
         configuration.command = host.stateRelay
         configuration.restart = .always
         configuration.health = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.healthCheck("tcp://localhost:6379")
+            try ConfigurationGrammar.parseHealthCheck("tcp://localhost:6379")
         }
         configuration.health?.restarts = false
         workload.build = nil

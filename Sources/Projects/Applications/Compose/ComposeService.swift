@@ -231,7 +231,7 @@ package struct ComposeService {
         let variables = variables.lastOfEachName
         for variable in variables {
             _ = try value.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.environmentVariable(variable)
+                try ConfigurationGrammar.parseEnvironmentVariable(variable)
             }
         }
         configuration.image.environment = variables
@@ -294,7 +294,7 @@ package struct ComposeService {
     mutating func readHostName(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("hostname")
         configuration.image.hostName = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.hostName(text)
+            try ConfigurationGrammar.parseHostName(text)
         }
     }
 
@@ -310,7 +310,7 @@ package struct ComposeService {
             guard let key = known.first(where: { $0.name == entry.key }), key.form != .command,
                 key.form != .health || key.name == "ready"
             else {
-                let near = SpellingSuggestion.nearest(to: entry.key, among: known.map(\.name) + ["state"])
+                let near = SpellingSuggestion.closestMatch(to: entry.key, in: known.map(\.name) + ["state"])
                 throw entry.value.note(
                     "x-mesh has no key \(entry.key)",
                     fix: near.map { "did you mean \($0)?" } ?? "see docs/reference/config.md for valid keys")

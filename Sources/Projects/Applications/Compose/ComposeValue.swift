@@ -229,7 +229,7 @@ package final class ComposeValue: Sendable {
     /// Parses a byte size such as `512m`, `1.5gb` or `1073741824`.
     func bytes(_ key: String) throws(FileNote) -> UInt64 {
         let text = try string(key)
-        guard let bytes = ConfigurationGrammar.bytes(text), bytes <= 0x1p60 else {
+        guard let bytes = ConfigurationGrammar.parseByteCount(text), bytes <= 0x1p60 else {
             throw note("\(key) \"\(text)\" is not a valid size", fix: "use a size such as 512m or 2g")
         }
         return UInt64(bytes)

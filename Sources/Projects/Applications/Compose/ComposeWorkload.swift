@@ -73,7 +73,7 @@ package struct ComposeWorkload: Sendable {
     package var stopTimeout: MonotonicTime.Duration?
     package var limits: [PreLaunchSetup.Limit] = []
     package var job = JobSettings()
-    package var openInput: OpenInput?
+    package var openInput: PersistentStandardInput?
     /// The value of `container_name`, if set.
     package let containerName: String?
     /// Whether the file explicitly disables restarts, as opposed to relying on compose's default of no restarts.
@@ -109,7 +109,7 @@ package struct ComposeWorkload: Sendable {
     /// would make them update one at a time.
     package var parallelSet: String?
     /// The `calls` entries that let the workload's instances reach each other, once each instance has its own address.
-    package var ownCalls: [WorkloadConfiguration.Call] = []
+    package var ownCalls: [WorkloadConfiguration.CallRule] = []
     /// See `InstanceAddressInfo.listNames`.
     package var listNames: [String] = []
 
@@ -154,13 +154,13 @@ package struct ComposeBuild: Hashable, Sendable {
 /// The facilities of the host that are needed to convert a project's services, such as choosing free ports.
 package struct ComposeHost {
     /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
-    package var freePort: (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
+    package var freePort: (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
     /// The command of the program that relays connections to `state.mesh`.
     package var stateRelay: [String]
     package var trustDomain: String?
 
     package init(
-        freePort: @escaping (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?,
+        freePort: @escaping (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?,
         stateRelay: [String],
         trustDomain: String? = nil
     ) {

@@ -45,7 +45,7 @@ struct MisplacedSettings {
         guard key.hasPrefix("x-") else { return false }
         if key.hasPrefix(name + ".") || key.hasPrefix(name + ":") { return true }
         guard !entry.value.items.isEmpty else { return false }
-        let distance = SpellingSuggestion.distance(key, name)
+        let distance = SpellingSuggestion.editDistance(key, name)
         let words = entry.value.items.flatMap { $0.entries.map(\.key) + [$0.text ?? ""] }
         let hasOwnKey = words.contains { ownKeys.contains(String($0.prefix { $0 != ":" })) }
         return distance <= 1 || hasOwnKey && (distance == 2 || key.hasPrefix(name))
@@ -71,7 +71,7 @@ struct MisplacedSettings {
     /// a single key.
     private static func nearest(to key: String, among keys: [String]) -> String? {
         let word: String = key.prefix { $0 != ":" && $0 != "=" }.lowercased()
-        return SpellingSuggestion.nearest(to: word == "copy" ? "copies" : word, among: keys)
+        return SpellingSuggestion.closestMatch(to: word == "copy" ? "copies" : word, in: keys)
     }
 
     private mutating func checkPlacement(_ entry: ComposeValue.Entry, below path: [String]) {

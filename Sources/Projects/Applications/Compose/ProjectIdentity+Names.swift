@@ -1,10 +1,10 @@
 import Workloads
 
-extension ProjectIdentity {
+extension ComposeProjectIdentity {
     /// Creates the identity for a project name, assuming that no other project already uses its namespace.
     package init(writtenName: String, followsLinks: Bool = false) {
         self.init(
-            namespace: ProgramName.sanitized(writtenName), name: ProjectIdentity.name(of: writtenName),
+            namespace: ProgramName.sanitized(writtenName), name: ComposeProjectIdentity.name(of: writtenName),
             writtenName: writtenName, followsLinks: followsLinks)
     }
 

@@ -8,7 +8,7 @@ extension WorkloadConfiguration {
         for item in value.items {
             let text = try item.string("capabilities")
             let name = try item.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.capability((isTaken ? "-" : "") + text)
+                try ConfigurationGrammar.parseCapability((isTaken ? "-" : "") + text)
             }
             if !image.capabilities.contains(name) { image.capabilities.append(name) }
         }

@@ -59,7 +59,7 @@ extension ManifestField {
         _ entry: ComposeValue.Entry, among fields: [ManifestField], of whole: [ManifestField]
     ) -> ComposeKey.Handling {
         let what = "unknown field \(entry.key)"
-        if let near = SpellingSuggestion.nearest(to: entry.key, among: fields.map(\.name)) {
+        if let near = SpellingSuggestion.closestMatch(to: entry.key, in: fields.map(\.name)) {
             return .refused(what, fix: "did you mean \(near)?")
         }
         if let location = parentPath(of: entry.key, in: whole) {

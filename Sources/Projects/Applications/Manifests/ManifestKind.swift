@@ -98,7 +98,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         default: break
         }
         let known = allCases.map(\.rawValue)
-        if isOwn, let near = SpellingSuggestion.nearest(to: kind, among: known) {
+        if isOwn, let near = SpellingSuggestion.closestMatch(to: kind, in: known) {
             return .refused("unknown kind \(kind)", fix: "did you mean \(near)?")
         }
         return .refused(

@@ -17,7 +17,7 @@ package struct ManifestPlan {
     package private(set) var files: [ManifestFile] = []
 
     /// A function that chooses a free host port in the range for a published port. The choice stays the same from then on.
-    package typealias FreePort = (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
+    package typealias FreePort = (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []
     private var callees: [ManifestServices.Callee] = []
@@ -168,7 +168,7 @@ package struct ManifestPlan {
         let label = ProgramName.sanitized(object.name)
         func made(_ label: String) throws(FileNote) -> WorkloadName {
             try object.value.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.workload(namespace: object.namespace, name: label + suffix)
+                try ConfigurationGrammar.parseWorkloadName(namespace: object.namespace, name: label + suffix)
             }
         }
         var name = try made(label)

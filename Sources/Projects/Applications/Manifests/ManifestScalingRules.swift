@@ -221,7 +221,7 @@ struct ManifestScalingRules {
         let text = try value.string(least == nil ? "maxUnavailable" : "minAvailable")
         var budget = AvailabilityBudget(
             try value.withSourceLocation { () throws(ConfigurationError) in
-                try AvailabilityBudget.amount(text)
+                try AvailabilityBudget.parseAmount(text)
             })
         budget.isMissing = least == nil
         if names.count > 1 { budget.group = object.name }

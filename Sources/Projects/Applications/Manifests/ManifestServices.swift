@@ -161,7 +161,7 @@ struct ManifestServices {
         let names = member.ports.map(\.name).filter { !$0.isEmpty }
         throw value.note(
             "\(member.name) has no port \(text)",
-            fix: SpellingSuggestion.nearest(to: text, among: names).map { "did you mean \($0)?" }
+            fix: SpellingSuggestion.closestMatch(to: text, in: names).map { "did you mean \($0)?" }
                 ?? "add {name: \(text), containerPort: …} to its container")
     }
 
@@ -208,7 +208,7 @@ struct ManifestServices {
             if own.isEmpty, !outside.hasSuffix(".svc.cluster.local") {
                 add(
                     service.name, of: service,
-                    NetworkLiteral.isAddress(outside) ? .address(outside) : .host(outside))
+                    NetworkAddressSyntax.isAddress(outside) ? .address(outside) : .host(outside))
             }
             for name in own { add(service.name, of: service, name.target) }
         }
@@ -262,14 +262,14 @@ struct ManifestServices {
     /// Returns the host ports that NodePort and LoadBalancer Services publish, keyed by target workload.
     mutating func publications(
         _ policies: NetworkPolicies, _ freePort: ManifestPlan.FreePort
-    ) -> [WorkloadName: [Publication]] {
-        var found: [WorkloadName: [Publication]] = [:]
+    ) -> [WorkloadName: [PortPublication]] {
+        var found: [WorkloadName: [PortPublication]] = [:]
         let named = objects.all(.service).flatMap { $0.spec?["ports"]?.items ?? [] }.compactMap { port in
             (port["nodePort"]?.text).flatMap { UInt16($0) }.map {
                 ServicePort($0, (try? port["protocol"]?.flowProtocol()) ?? .tcp)
             }
         }
-        func free(_ name: WorkloadName, _ open: Publication, _ range: ClosedRange<UInt16>) -> UInt16? {
+        func free(_ name: WorkloadName, _ open: PortPublication, _ range: ClosedRange<UInt16>) -> UInt16? {
             Set(named).freePort(in: range, open.port.protocol) { freePort(name, open, $0) }
         }
         for route in routes {
@@ -300,11 +300,11 @@ struct ManifestServices {
     private mutating func publication(
         _ port: ComposeValue, _ service: ManifestObject, _ member: PolicyMember, _ policies: NetworkPolicies,
         _ freePort: ManifestPlan.FreePort
-    ) throws(FileNote) -> Publication? {
+    ) throws(FileNote) -> PortPublication? {
         let number = ServicePort(
             try (port["port"] ?? port).port("port"), try port["protocol"]?.flowProtocol() ?? .tcp)
         let own = member.targetPort(number)
-        var open = Publication(port: number, target: own.port)
+        var open = PortPublication(port: number, target: own.port)
         if let clients = try ManifestServices.allowedClients(
             policies.allowedClients(of: member, at: own), service)
         {

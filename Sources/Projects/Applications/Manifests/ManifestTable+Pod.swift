@@ -42,7 +42,7 @@ extension ManifestField {
                 let text = try value.string("hostname")
                 pod.configuration.image.hostName = try value.withSourceLocation {
                     () throws(ConfigurationError) in
-                    try ConfigurationGrammar.hostName(text)
+                    try ConfigurationGrammar.parseHostName(text)
                 }
             },
             ManifestField(
@@ -319,7 +319,7 @@ extension ManifestField {
                         let text = try value.string("stopSignal")
                         pod.configuration.image.stopSignal = try value.withSourceLocation {
                             () throws(ConfigurationError) in
-                            try ConfigurationGrammar.stopSignal(text)
+                            try ConfigurationGrammar.parseStopSignal(text)
                         }
                     },
                 ])),

@@ -166,7 +166,7 @@ extension ManifestField {
                 let text = try value.string("timeZone")
                 pod.configuration.schedule.zone = try value.withSourceLocation {
                     () throws(ConfigurationError) in
-                    try ConfigurationGrammar.timeZone(text)
+                    try ConfigurationGrammar.validateTimeZoneName(text)
                 }
             },
             ManifestField(

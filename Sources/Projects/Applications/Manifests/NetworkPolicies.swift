@@ -90,7 +90,7 @@ struct NetworkPolicies {
     /// Returns the callers that `member` accepts, and the ports that it serves. The ports are `[.any]` if no policy limits them.
     func accepts(
         _ member: PolicyMember, among others: [PolicyMember]
-    ) -> (accepts: [WorkloadConfiguration.Accept], serves: [ServicePort]) {
+    ) -> (accepts: [WorkloadConfiguration.AcceptRule], serves: [ServicePort]) {
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.ingress.map { (policy, $0) }
         }
@@ -151,7 +151,7 @@ struct NetworkPolicies {
     /// Returns the workloads and ports that `member` may call, and its egress rules for destinations outside the mesh.
     func calls(
         _ member: PolicyMember, among others: [PolicyMember]
-    ) -> (calls: [WorkloadConfiguration.Call], egress: [WorkloadConfiguration.Egress]) {
+    ) -> (calls: [WorkloadConfiguration.CallRule], egress: [WorkloadConfiguration.Egress]) {
         let callees = others.filter { !$0.dialablePorts.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.egress.map { (policy, $0) }
@@ -180,7 +180,7 @@ struct NetworkPolicies {
                 ways += NetworkPolicies.egressRules(networks.map(\.description), rule.ports)
             }
         }
-        let calls = callees.flatMap { callee -> [WorkloadConfiguration.Call] in
+        let calls = callees.flatMap { callee -> [WorkloadConfiguration.CallRule] in
             guard let open = numbers[callee.name] else { return [] }
             guard let open else { return [.init(target: callee.name, port: nil)] }
             return open.sorted().map { .init(target: callee.name, port: $0) }

@@ -51,7 +51,7 @@ extension PodReader {
         let count = programs.count + firstPrograms.count
         let given = try item["name"]?.string("name") ?? "program-\(count)"
         let name = try item.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.programName(ProgramName.sanitized(given))
+            try ConfigurationGrammar.validateProgramName(ProgramName.sanitized(given))
         }
         var reader = self
         reader.findings = []

@@ -42,8 +42,8 @@ extension PodReader {
         let name = (reference["name"] ?? reference["secretName"])?.text ?? ""
         guard let source = objects.find(kind, name, in: namespace) else {
             if try reference["optional"]?.boolean("optional") == true { return nil }
-            let near = SpellingSuggestion.nearest(
-                to: name, among: objects.all(kind, in: namespace).map(\.name))
+            let near = SpellingSuggestion.closestMatch(
+                to: name, in: objects.all(kind, in: namespace).map(\.name))
             let made = kind == .secret ? "secret generic" : "configmap"
             throw reference.note(
                 "\(kind.rawValue)/\(name) isn't defined in these files",
@@ -233,14 +233,14 @@ extension PodReader {
         for item in value.items {
             let name = try item["name"]?.string("name") ?? ""
             guard let volume = volumes[name] else {
-                let near = SpellingSuggestion.nearest(to: name, among: volumes.keys.sorted())
+                let near = SpellingSuggestion.closestMatch(to: name, in: volumes.keys.sorted())
                 throw item.note(
                     "the Pod has no volume \(name)",
                     fix: near.map { "did you mean \($0)?" } ?? "add it to volumes:")
             }
             let path = try item["mountPath"]?.string("mountPath") ?? ""
             let target = try item.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.volumeTarget(path)
+                try ConfigurationGrammar.parseMountTarget(path)
             }
             let part = try subPath(of: item)
             let isReadOnly = try item["readOnly"]?.boolean("readOnly") ?? false
@@ -317,7 +317,7 @@ extension PodReader {
         // Derive the volume's name from its file paths, so that a changed set of files gets a new volume without stale files.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
-        let volume = try self.volumeName(stem + GeneratedVolume.suffix(of: paths), item)
+        let volume = try self.volumeName(stem + GeneratedVolume.nameSuffix(forFiles: paths), item)
         for (path, file) in zip(paths, own) {
             add("\(volume)/\(path)", file.bytes)
         }
@@ -332,7 +332,7 @@ extension PodReader {
     private func volumeName(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
         let plain = String(text.map { $0 == "/" || $0 == " " ? "." : $0 })
         return try item.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.volumeName(plain)
+            try ConfigurationGrammar.parseVolumeName(plain)
         }
     }
 }

@@ -11,7 +11,7 @@ struct Probes: Hashable {
     var start = MonotonicTime.Duration.seconds(0)
 
     /// The readiness condition that determines when Services route to the Pod, or nil if it has no readiness probe.
-    var readinessCondition: Readiness? {
+    var readinessCondition: ReadinessSource? {
         guard let readiness else { return nil }
         return liveness == nil ? .healthy : .check(completedCheck(readiness, restarts: false))
     }
@@ -91,7 +91,7 @@ extension PodReader {
         return min(.seconds(UInt64(max(count, least))), Limits.healthDurationMaximum)
     }
 
-    private func probeHandler(_ value: ComposeValue) throws(FileNote) -> HealthCheck.Test {
+    private func probeHandler(_ value: ComposeValue) throws(FileNote) -> HealthCheck.CheckMethod {
         if let command = value["exec"]?["command"] { return .command(try command.strings("command")) }
         if let page = value["httpGet"] {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
@@ -185,7 +185,7 @@ extension PodReader {
         guard ordinal == nil else { return }
         let text = try value.string("replicas")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ConfigurationGrammar.instances(text)
+            try ConfigurationGrammar.parseInstanceCount(text)
         }
     }
 
@@ -222,7 +222,8 @@ extension PodReader {
             }
         }
         let text = fields.joined(separator: " ")
-        try value.withSourceLocation { () throws(ConfigurationError) in try configuration.schedule.read(text)
+        try value.withSourceLocation { () throws(ConfigurationError) in
+            try configuration.schedule.parseSetting(text)
         }
         if !configuration.schedule.isSet {
             throw value.note("the CronJob has no schedule", fix: "write schedule: \"0 3 * * *\"")
@@ -297,7 +298,7 @@ extension PodReader {
         for value in values {
             let text = "\(label == "kubernetes.io/hostname" ? "host" : label)\(isWanted ? "=" : "!=")\(value)"
             let condition = try location.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.hostConstraint(text)
+                try ConfigurationGrammar.parseHostConstraint(text)
             }
             if !configuration.placement.conditions.contains(condition) {
                 configuration.placement.conditions.append(condition)
@@ -309,7 +310,7 @@ extension PodReader {
         let name = try value.string("nodeName")
         configuration.placement.conditions.append(
             try value.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.hostConstraint("host=\(name)")
+                try ConfigurationGrammar.parseHostConstraint("host=\(name)")
             })
     }
 
@@ -371,7 +372,7 @@ extension PodReader {
             for name in item["hostnames"]?.items ?? [] {
                 let text = try name.string("hostnames")
                 let known = try name.withSourceLocation { () throws(ConfigurationError) in
-                    try ConfigurationGrammar.nameAlias("\(text)=\(address)", namespace: namespace)
+                    try ConfigurationGrammar.parseNameAlias("\(text)=\(address)", namespace: namespace)
                 }
                 guard case .address = known.target else {
                     throw item.note("\"\(address)\" is not a valid address", fix: "write ip: 192.0.2.7")

@@ -9,8 +9,8 @@ extension PodReader {
         for entry in value?.entries ?? []
         where !["memory", "cpu"].contains(entry.key) && !entry.key.contains("/") {
             guard entry.key == "ephemeral-storage" || entry.key.hasPrefix("hugepages-") else {
-                let near = SpellingSuggestion.nearest(
-                    to: entry.key, among: ["memory", "cpu", "ephemeral-storage"])
+                let near = SpellingSuggestion.closestMatch(
+                    to: entry.key, in: ["memory", "cpu", "ephemeral-storage"])
                 throw entry.value.note(
                     section == "limits"
                         ? "unknown resource limit \(entry.key)" : "unknown resource \(entry.key)",
@@ -28,7 +28,8 @@ extension PodReader {
         if let memory = value?["memory"] {
             let bytes = try memory.memory("memory")
             try memory.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.limit("memory=\(UInt64(min(max(bytes, 0), 0x1p60)))", into: &limits)
+                try ConfigurationGrammar.parseResourceLimit(
+                    "memory=\(UInt64(min(max(bytes, 0), 0x1p60)))", into: &limits)
             }
         }
         if let processors = value?["cpu"] {
@@ -36,7 +37,7 @@ extension PodReader {
             // Raise a tiny CPU limit to the minimum, as Kubernetes also does.
             let least = count == 0 ? 0 : Limits.processorLimitMinimum
             try processors.withSourceLocation { () throws(ConfigurationError) in
-                try ConfigurationGrammar.limit(
+                try ConfigurationGrammar.parseResourceLimit(
                     "processors=\(max(least, UInt64((count * 1_000).rounded())))m", into: &limits)
             }
         }

@@ -107,7 +107,7 @@ extension PodReader {
         guard let data = try data(kind, reference) else { return nil }
         guard let entry = data.first(where: { $0.key == key }) else {
             if try reference["optional"]?.boolean("optional") == true { return nil }
-            let near = SpellingSuggestion.nearest(to: key, among: data.map(\.key))
+            let near = SpellingSuggestion.closestMatch(to: key, in: data.map(\.key))
             throw reference.note(
                 "\(kind.rawValue)/\(reference["name"]?.text ?? "") has no key \(key)",
                 fix: near.map { "did you mean \($0)?" } ?? "add it there, or write optional: true")

@@ -182,7 +182,7 @@ package struct PodReader {
             let own = ServicePort(port, flowProtocol)
             ports.append(Port(name: try item["name"]?.string("name") ?? "", port: own))
             guard let published = item["hostPort"], try published.string("hostPort") != "0" else { continue }
-            var publication = Publication(
+            var publication = PortPublication(
                 port: ServicePort(try published.port("hostPort"), flowProtocol), target: port)
             if let address = try item["hostIP"]?.string("hostIP"), !["", "0.0.0.0", "::"].contains(address) {
                 publication.address = IPAddress(literal: address)
@@ -234,7 +234,9 @@ package struct PodReader {
 extension ComposeValue {
     func port(_ key: String) throws(FileNote) -> UInt16 {
         let text = try string(key)
-        return try withSourceLocation { () throws(ConfigurationError) in try ConfigurationGrammar.port(text) }
+        return try withSourceLocation { () throws(ConfigurationError) in
+            try ConfigurationGrammar.parsePort(text)
+        }
     }
 
     func flowProtocol() throws(FileNote) -> FlowProtocol {

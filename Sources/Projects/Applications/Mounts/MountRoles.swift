@@ -391,7 +391,7 @@ package struct MountRoles {
             guard let hosts = surroundings.running[spec.workload] else { continue }
             for volume in spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []
             where !volume.isReadOnly {
-                guard case .path(let path) = volume.source, spec.requiresExisting(path: path) else {
+                guard case .path(let path) = volume.source, spec.requiresHostPath(path) else {
                     continue
                 }
                 found.append((MountRoles.absolutePath(path, in: spec.directory), hosts))

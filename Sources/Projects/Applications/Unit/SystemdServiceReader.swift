@@ -197,16 +197,16 @@ package struct SystemdServiceReader {
     }
 
     /// Returns a step that removes the unit's PID file, because a killed program leaves it behind and the next run might trust it.
-    private func pidFileRemovalSteps() throws(FileNote) -> [PreLaunchSetup.Step] {
+    private func pidFileRemovalSteps() throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
         guard let (name, _) = try lastValue("PIDFile") else { return [] }
         let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
-        return [PreLaunchSetup.Step(removingPIDFile: path)]
+        return [PreLaunchSetup.SetupCommand(removingPIDFile: path)]
     }
 
-    private func steps(_ key: String) throws(FileNote) -> [PreLaunchSetup.Step] {
+    private func steps(_ key: String) throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
         let areForRoot =
             try lastValue("PermissionsStartOnly").map { SystemdServiceReader.isTrue($0.value) } ?? false
-        var steps: [PreLaunchSetup.Step] = []
+        var steps: [PreLaunchSetup.SetupCommand] = []
         for entry in file.list("Service", key) {
             for command in try commands(entry) {
                 steps.append(

@@ -128,7 +128,7 @@ package enum AlertsFile {
             receiver.kinds.append(kind)
         }
         for item in values["for"].map(Reader.items) ?? [] {
-            let name = MeshNames.replacingUnderscores(try reader.text(item, "for"))
+            let name = MeshDNSNames.replacingUnderscores(try reader.text(item, "for"))
             guard (try? IdentityPattern(parsing: name, namespace: "default", trustDomain: nil)) != nil else {
                 throw ConfigurationProblem(
                     line: item.line, "\"\(name)\" is not a valid workload pattern",

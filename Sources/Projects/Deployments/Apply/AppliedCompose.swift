@@ -83,7 +83,7 @@ package struct AppliedCompose {
         -> [ComposeFinding]
     {
         workload.hostPaths.compactMap { place in
-            let isDevice = Device.isHardware(place.path)
+            let isDevice = HostDevice.isHardwareDevicePath(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
                 !isDevice || DomainHosts.connectIfRunning(paths) == nil,
                 !isDataStoredInDomain(place.path, of: workload, in: file, paths)
@@ -270,7 +270,7 @@ package struct AppliedCompose {
             return "\(finding.file):\(finding.line): note: \(finding.key): \(how)"
         }
         let unset = plan.project.missing.map { "\($0.file ?? ""):\($0.line): note: \($0.error)" }
-        let identity: ProjectIdentity = plan.project.identity
+        let identity: ComposeProjectIdentity = plan.project.identity
         let isSeparate: Bool = identity.namespace != ProgramName.sanitized(identity.writtenName)
         let note: String =
             "note: \(identity.name) has the namespace \(identity.namespace), because another project had "
@@ -290,7 +290,7 @@ final class ComposePorts {
         self.trustDomain = trustDomain
     }
 
-    func allocatePort(_ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>)
+    func allocatePort(_ workload: WorkloadName, _ wanted: PortPublication, _ range: ClosedRange<UInt16>)
         -> UInt16?
     {
         if let kept = previouslyAssignedPort(workload, wanted, range) { return kept }
@@ -306,7 +306,7 @@ final class ComposePorts {
     }
 
     private func previouslyAssignedPort(
-        _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
+        _ workload: WorkloadName, _ wanted: PortPublication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
         guard let spec = StoredOrders.spec(of: workload, in: directories),
             let before = spec.readConfiguration(trustDomain: trustDomain)
@@ -321,7 +321,7 @@ final class ComposePorts {
     }
 
     /// Binds `port` briefly to test it. Returns the bound port, or nil if it is unavailable.
-    private static func tryBind(_ port: UInt16, _ wanted: Publication) -> UInt16? {
+    private static func tryBind(_ port: UInt16, _ wanted: PortPublication) -> UInt16? {
         let kind: Socket.Kind = wanted.port.protocol == .udp ? .datagrams : .stream
         let endpoint = Endpoint(IPAddress(v4: wanted.address?.v4 ?? 0), port)
         guard let socket = Socket.bound(to: endpoint, kind, isBlocking: true) else { return nil }

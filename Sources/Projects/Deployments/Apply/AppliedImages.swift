@@ -33,7 +33,7 @@ package enum AppliedImages {
             let configuration = workloads[index].configuration
             let updated = try updatedSpec(of: workloads[index], in: paths, isFresh: isFresh)
             let standing: WorkloadSpec? = StoredOrders.spec(of: configuration.workload, in: paths)
-            var (digests, origins): (ImageDigests, [String: ImageOrigin]) = (ImageDigests(), [:])
+            var (digests, origins): (ImageDigests, [String: MultiPlatformImageInfo]) = (ImageDigests(), [:])
             var isPinned: Bool = configuration.placement.update.isSet
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
@@ -130,7 +130,7 @@ extension AppliedWorkload {
             && !spec.checks.contains(where: { $0.program == program.name })
         {
             program.health = health
-            if let checks = ProgramChecks(program) { spec.checks.append(checks) }
+            if let checks = ProgramHealthChecks(program) { spec.checks.append(checks) }
         }
     }
 }

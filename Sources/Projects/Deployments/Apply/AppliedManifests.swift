@@ -120,7 +120,7 @@ package struct AppliedManifests {
         try PrivateDirectory.make(parent, in: paths)
         for part in file.path.split(separator: "/").dropLast() {
             parent += "/\(part)"
-            try? Directory.makeDurably(parent, mode: 0o755)
+            try? Directory.createDurably(parent, mode: 0o755)
             guard FileStatus(parent, followsLink: false)?.isDirectory != true else { continue }
             throw CommandError("\(parent) is not a directory", fix: "remove it with mesh volume remove")
         }

@@ -89,7 +89,7 @@ package struct AppliedPrograms {
                 }
                 guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
                 return (try? TextFileNormalizer.utf8(bytes)) ?? bytes
-            }, list: FileBytes.names(in:))
+            }, list: FileBytes.entryNames(inDirectory:))
     }
 
     private func workload(_ program: PlannedProgram, namespace: String) throws -> AppliedWorkload {

@@ -30,12 +30,12 @@ package enum AppliedSchedules {
         else { return nil }
         let parts = zone.split(separator: "/")
         let directory = parts.count > 1 ? "/\(parts[0])" : ""
-        let known = FileBytes.names(in: zones + directory)
+        let known = FileBytes.entryNames(inDirectory: zones + directory)
         let near = Spelling.nearest(to: String(parts[parts.count - 1]), among: known)
         return ConfigurationError(
             "unknown time zone \(zone)",
             fix: near.map { "did you mean \(directory.dropFirst())\(directory.isEmpty ? "" : "/")\($0)?" }
-                ?? (known.isEmpty && FileBytes.names(in: zones).isEmpty
+                ?? (known.isEmpty && FileBytes.entryNames(inDirectory: zones).isEmpty
                     ? "install tzdata, or use UTC"
                     : "use a name such as Europe/Berlin; see \(zones) for all names"))
     }

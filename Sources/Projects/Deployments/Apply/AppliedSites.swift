@@ -53,7 +53,7 @@ package enum AppliedSites {
                 let port = call.port
             else { continue }
             workloads[index].configuration.allowCalls(
-                .sites, for: [Publication(port: ServicePort(port, .tcp), target: port)])
+                from: .sites, for: [PortPublication(port: ServicePort(port, .tcp), target: port)])
         }
         return workloads
     }
@@ -189,7 +189,7 @@ package enum AppliedSites {
     )
         throws
     {
-        for bypass in workloads.flatMap({ $0.spec.accessControlBypassErrors(among: $0.configuration.publish) }
+        for bypass in workloads.flatMap({ $0.spec.accessControlBypassErrors(in: $0.configuration.publish) }
         ) {
             Notices.send("note: \(bypass)\n")
         }

@@ -37,14 +37,14 @@ extension AppliedWorkload {
         if let timeout = workload.stopTimeout { spec.stopTimeout = timeout }
         compose = workload
         isUnchecked = workload.isUnchecked
-        var inputs: [String: OpenInput] = [:]
+        var inputs: [String: PersistentStandardInput] = [:]
         for service in workload.services {
             inputs[workload.members.isEmpty ? "" : service.configuration.workload.name] = service.openInput
         }
-        spec.environment += [OpenInput.variable(for: inputs)].compactMap { $0 }
+        spec.environment += [PersistentStandardInput.environmentEntry(for: inputs)].compactMap { $0 }
     }
 
-    mutating func setComposeOrigin(in project: ProjectIdentity) {
+    mutating func setComposeOrigin(in project: ComposeProjectIdentity) {
         spec.composeOrigin = ComposeOrigin(
             project: project,
             services: (compose?.services ?? []).map {

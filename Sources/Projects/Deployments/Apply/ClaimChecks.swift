@@ -39,7 +39,7 @@ enum ClaimChecks {
             }
             for site in workload.spec.placement.sites where !site.deniesAllClients {
                 for address in site.names {
-                    let key: UInt64 = site.claim(as: address).key
+                    let key: UInt64 = site.addressClaim(forName: address).key
                     guard
                         let owner = others.first(where: {
                             $0.placement.sites.isEmpty && $0.placement.claims[key] != nil

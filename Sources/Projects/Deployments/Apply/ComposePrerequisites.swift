@@ -149,7 +149,7 @@ package struct ComposePrerequisites {
             unlink(draft)
             throw error
         }
-        guard fsync(descriptor) == 0, Durable.rename(draft, to: location) else {
+        guard fsync(descriptor) == 0, DurableFileOperations.rename(draft, to: location) else {
             throw CommandError(
                 "cannot write \(location): \(errorText(errno))", fix: "check its directory")
         }

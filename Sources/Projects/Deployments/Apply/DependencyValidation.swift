@@ -15,7 +15,7 @@ package struct DependencyValidation {
     package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         var specs = StoredOrders.specs(in: paths)
         for workload in applied { specs[workload.spec.workload] = workload.spec }
-        if let circle = StartDependency.dependencyCycle(among: specs.mapValues(\.needs)) {
+        if let circle = StartDependency.findDependencyCycle(in: specs.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")
             throw CommandError(
                 "dependency cycle: \(way)", fix: "remove one of these dependencies",

@@ -19,12 +19,12 @@ package enum SharedVolumes {
             guard let name = try? ImageName(parsing: compose.configuration.image.name) else { continue }
             let owner = compose.configuration.workload
             let targets = (store.image(name)?.volumes ?? []).compactMap {
-                try? ConfigurationGrammar.volumeTarget($0)
+                try? ConfigurationGrammar.parseMountTarget($0)
             }
             let covered = Set(compose.configuration.image.volumes.map(\.target))
             declared[owner] = targets.sorted().filter { !covered.contains($0) }
                 .map { .init(owner: owner, target: $0) }
-                .filter { (try? ConfigurationGrammar.volumeName($0.name)) != nil }
+                .filter { (try? ConfigurationGrammar.parseVolumeName($0.name)) != nil }
         }
         guard !declared.isEmpty else { return }
         for index in workloads.indices {

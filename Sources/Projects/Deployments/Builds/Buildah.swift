@@ -23,7 +23,7 @@ struct Buildah {
             paths, "\(paths.state)/builds/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
         )
         // Remove the directories of interrupted builds, which may contain a secret and a whole image.
-        for name in FileBytes.names(in: paths.state + "/builds") {
+        for name in FileBytes.entryNames(inDirectory: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
             else { continue }
             _ = try? removeTree("\(paths.state)/builds/\(name)")

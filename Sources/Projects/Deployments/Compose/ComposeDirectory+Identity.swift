@@ -60,8 +60,8 @@ extension ComposeDirectory {
         let top: String = FilePath.resolved(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
         // Skip release directories that a symbolic link points to, because each belongs to that link's project.
-        let linked = Set(FileBytes.names(in: top).map { FilePath.resolved("\(top)/\($0)") })
-        return FileBytes.names(in: top + "/releases").compactMap { name in
+        let linked = Set(FileBytes.entryNames(inDirectory: top).map { FilePath.resolved("\(top)/\($0)") })
+        return FileBytes.entryNames(inDirectory: top + "/releases").compactMap { name in
             let path: String = "\(top)/releases/\(name)"
             return linked.contains(path) ? nil : ProjectChoice.Candidate(name: name, directory: path)
         }

@@ -1,6 +1,6 @@
 // The compose projects of the machine that a command acts on, and this host's records about them.
 //
-//   STATE/compose/NAMESPACE          the `ProjectIdentity`
+//   STATE/compose/NAMESPACE          the `ComposeProjectIdentity`
 //                /NAMESPACE.json     the `LocalMetadata`
 
 import AgentLogic
@@ -44,7 +44,7 @@ package struct KnownProjects {
         } else {
             known = try all()
         }
-        let identity: ProjectIdentity
+        let identity: ComposeProjectIdentity
         do throws(PlanRefusal) { identity = try choice.identity(among: known) } catch {
             throw error.error(paths)
         }
@@ -76,11 +76,11 @@ package struct KnownProjects {
                 $0.isFromCompose && !IdentityPattern.meshOwn.matches($0.workload)
             }, by: \.workload.namespace)
         let stateDirectory: String = paths.state + "/data"
-        let states: [String] = FileBytes.names(in: stateDirectory).filter {
-            !FileBytes.names(in: "\(stateDirectory)/\($0)").isEmpty
+        let states: [String] = FileBytes.entryNames(inDirectory: stateDirectory).filter {
+            !FileBytes.entryNames(inDirectory: "\(stateDirectory)/\($0)").isEmpty
         }
         let used = Set(specs.keys).union(states).union(try volumes().map { String($0.prefix { $0 != "/" }) })
-        let recorded: [String: ProjectIdentity] = identities()
+        let recorded: [String: ComposeProjectIdentity] = identities()
         return used.union(recorded.keys).filter(WorkloadName.isDNSLabel).sorted().map { namespace in
             var project = KnownProject(
                 namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
@@ -97,12 +97,12 @@ package struct KnownProjects {
 
     // MARK: Records
 
-    private func identities() -> [String: ProjectIdentity] {
-        var found: [String: ProjectIdentity] = [:]
-        for namespace in FileBytes.names(in: paths.composeDirectory) where WorkloadName.isDNSLabel(namespace)
-        {
+    private func identities() -> [String: ComposeProjectIdentity] {
+        var found: [String: ComposeProjectIdentity] = [:]
+        for namespace in FileBytes.entryNames(inDirectory: paths.composeDirectory)
+        where WorkloadName.isDNSLabel(namespace) {
             found[namespace] = FileBytes.read(paths.projectIdentityFile(namespace)).flatMap {
-                try? ProjectIdentity(CBOR(canonical: $0))
+                try? ComposeProjectIdentity(CBOR(canonical: $0))
             }
         }
         return found
@@ -132,7 +132,7 @@ package struct KnownProjects {
 
     /// Stores the project's identity and local metadata. Unchanged files aren't rewritten, so that a command gets as far as
     /// possible on a full disk.
-    package func record(_ identity: ProjectIdentity, _ notes: LocalMetadata) throws(CommandError) {
+    package func record(_ identity: ComposeProjectIdentity, _ notes: LocalMetadata) throws(CommandError) {
         let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
             .object(["mesh": .text($0.key), "docker": .text($0.value)])
         }
@@ -162,7 +162,7 @@ extension KnownProject {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "known project", atLeast: 4)
-        try self.init(ProjectIdentity(fields.item(0)), fields.enumCase(1))
+        try self.init(ComposeProjectIdentity(fields.item(0)), fields.enumCase(1))
         (isInUse, isEjected) = (fields.isTrue(2), fields.isTrue(3))
     }
 }

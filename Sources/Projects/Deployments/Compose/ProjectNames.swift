@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 package struct ProjectNames {
-    package let identity: ProjectIdentity
+    package let identity: ComposeProjectIdentity
     package var namespace: String { identity.namespace }
     /// The directory of the first compose file. Nil if only `COMPOSE_PROJECT_NAME` names the project, in which case unqualified
     /// names are assumed to belong to the project.

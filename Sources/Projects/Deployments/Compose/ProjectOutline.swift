@@ -47,7 +47,7 @@ package struct ProjectOutline {
     /// Maps each volume's `NAMESPACE/NAME` to its name in docker.
     private var volumeNames: [String: String] = [:]
 
-    package init(_ identity: ProjectIdentity) {
+    package init(_ identity: ComposeProjectIdentity) {
         (name, namespace) = (identity.name, identity.namespace)
         isChosenByName = true
     }
@@ -238,7 +238,7 @@ extension ProjectOutline {
         }
         return .array([
             .text(name), .text(namespace), optional(source), .array(rows),
-            .members(volumeNames, as: CBOR.text), .bool(isChosenByName),
+            .textKeyedMap(volumeNames, as: CBOR.text), .bool(isChosenByName),
         ])
     }
 
@@ -252,7 +252,7 @@ extension ProjectOutline {
             return found
         }
         (name, self.namespace, source) = (try fields.text(0), namespace, fields[2]?.asText)
-        volumeNames = try fields.members(4, "volumes", as: \.asText)
+        volumeNames = try fields.textKeyedMap(4, "volumes", as: \.asText)
         isChosenByName = fields.isTrue(5)
         for item in try fields.array(3) {
             let row = try CBORFields(array: item, of: "service", atLeast: 14)

@@ -39,7 +39,7 @@ package struct DockerImage {
         var layout = "\(paths.imageLayoutsDirectory)/\(image.hash)"
         let converted = "\(paths.incomingImagesDirectory)/\(getpid()).gzip"
         defer {
-            for path in [converted] + FileBytes.names(in: scratch).map({ "\(scratch)/\($0)" }) {
+            for path in [converted] + FileBytes.entryNames(inDirectory: scratch).map({ "\(scratch)/\($0)" }) {
                 _ = try? removeTree(path)
             }
         }

@@ -227,7 +227,7 @@ package struct EjectedProject {
         let declared =
             (image.digest.flatMap { ImageStore(paths: paths).image(image.name, digest: $0) }
             ?? ImageStore(paths: paths).image(image.name))?.volumes
-        var targets = (declared ?? []).compactMap { try? ConfigurationGrammar.volumeTarget($0) }
+        var targets = (declared ?? []).compactMap { try? ConfigurationGrammar.parseMountTarget($0) }
             .filter { target in !mounts.contains { $0.target == target } }
         targets += mounts.filter {
             $0.source == .named(ComposeWorkload.ImageVolume(owner: owner, target: $0.target).name)
@@ -250,10 +250,13 @@ package struct EjectedProject {
                 continue
             }
             // Each instance has its own anonymous volume, stored in the directory that holds its changes to the image.
-            let changes = paths.managedChangesDirectory(workload.configuration.workload)
+            let changes = paths.managedImageChangesDirectory(workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
-            let directories = FileBytes.names(in: changes).compactMap { Int($0) }.sorted()
-                .map { MeshPaths.imageVolume(at: target, in: "\(changes)/\($0)\(program)") }
+            let directories = FileBytes.entryNames(inDirectory: changes).compactMap { Int($0) }.sorted()
+                .map {
+                    MeshPaths.imageVolumeDirectory(
+                        for: target, inChangesDirectory: "\(changes)/\($0)\(program)")
+                }
                 .filter { FileStatus($0) != nil }
             for (instance, directory) in zip(1..., directories) {
                 let suffix = instance == 1 ? "" : ".\(instance)"

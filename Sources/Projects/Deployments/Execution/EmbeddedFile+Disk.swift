@@ -38,7 +38,7 @@ extension EmbeddedFile {
             return [file]
         }
         var found: [EmbeddedFile] = []
-        for entry in FileBytes.names(in: path) {
+        for entry in FileBytes.entryNames(inDirectory: path) {
             guard let files = all(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
             found += files
         }

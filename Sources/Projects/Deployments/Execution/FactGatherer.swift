@@ -154,7 +154,7 @@ struct FactGatherer {
         case .knowsDomain: return .flag(try domain?.hasCompleteDomainView() ?? true)
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
-        case .addressBook: return .addressBook(AddressBook(paths))
+        case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
         case .policy: return .policy((try? StoredPolicies.compiled(paths)) ?? nil)
         }
     }
@@ -174,7 +174,7 @@ struct FactGatherer {
         }
         // Don't treat an unreadable directory as empty, because it may hold files of a container image's user.
         let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
-        return status.isDirectory && !isClosed && FileBytes.names(in: path).isEmpty
+        return status.isDirectory && !isClosed && FileBytes.entryNames(inDirectory: path).isEmpty
             ? .emptyDirectory : .filled
     }
 

@@ -123,7 +123,7 @@ package struct GatewayWait {
     }
 
     /// Returns the ports that the gateway sidecar reports, or an empty array if it doesn't respond.
-    private func portsPublished(by gateway: ManagedWorkload?) -> [GatewayPort] {
+    private func portsPublished(by gateway: ManagedWorkload?) -> [GatewayPortStatus] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.send(
@@ -132,20 +132,23 @@ package struct GatewayWait {
         return (answer.json?["published"].list ?? []).compactMap { entry in
             let text =
                 "\(entry["port"].integer ?? 0):\(entry["to"].integer ?? 0)/\(entry["protocol"].text ?? "")"
-            guard var line = try? Publication(parsing: text) else { return nil }
+            guard var line = try? PortPublication(parsing: text) else { return nil }
             line.address = entry["address"].text.flatMap { IPAddress(literal: $0) }
             line.callee = entry["workload"].text.flatMap { try? WorkloadName(argument: $0) }
             let failure = entry["errno"].integer.map(Int32.init(clamping:))
-            return GatewayPort(line, result: entry["listens"].bool == true ? 0 : failure)
+            return GatewayPortStatus(line, result: entry["listens"].bool == true ? 0 : failure)
         }
     }
 
     /// Returns the state of the spec's first port that isn't open, or nil if all are open.
-    private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> UnopenedPort? {
+    private func state(of spec: WorkloadSpec, in ports: [GatewayPortStatus], on host: String) -> UnopenedPort?
+    {
         spec.gatewayPublications.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }
 
-    private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> UnopenedPort? {
+    private func state(of line: PortPublication, in ports: [GatewayPortStatus], on host: String)
+        -> UnopenedPort?
+    {
         let what = "port \(line.port) of \(host) can't be published"
         guard let port = ports.first(where: { $0.line.collides(with: line) }) else {
             guard ports.count >= Limits.configurationListMaximum else { return .underWay }
@@ -157,13 +160,14 @@ package struct GatewayWait {
             return .refused(
                 "\(what): it is in use by \(holder)", fix: "publish another port, or mesh rm \(holder)")
         }
-        guard port.line.sharesSocket(of: line), port.line.target == line.target, let code = port.result else {
+        guard port.line.sharesSocket(with: line), port.line.target == line.target, let code = port.result
+        else {
             return .underWay
         }
-        let failure = PortFailure(code)
+        let failure = PortBindFailure(code)
         if code == 0 || failure == .noAddress && hosts.scope == .domain { return nil }
         return .refused(
             "\(what): \(errorText(code))",
-            fix: failure == .other ? "publish another port" : line.fix(for: failure))
+            fix: failure == .other ? "publish another port" : line.suggestedFix(for: failure))
     }
 }

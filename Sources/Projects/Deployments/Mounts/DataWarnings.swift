@@ -115,7 +115,7 @@ package struct DataWarnings {
             var status = stat()
             guard lstat(path, &status) == 0 else { continue }
             if status.st_mode & S_IFMT == S_IFDIR {
-                rest += FileBytes.names(in: path).map { "\(path)/\($0)" }
+                rest += FileBytes.entryNames(inDirectory: path).map { "\(path)/\($0)" }
             } else if status.st_nlink == 1 || linked.insert(status.st_ino).inserted {
                 bytes += Int(status.st_blocks) * 512
             }

@@ -8,19 +8,19 @@ extension AppliedMounts {
     /// Returns a table of all mounts and their roles.
     ///
     /// - Parameter data: the data settings of each workload.
-    package func table(_ data: [WorkloadName: DataSettings]) -> String {
+    package func table(_ data: [WorkloadName: VolumeDataSettings]) -> String {
         guard !all.isEmpty else { return "" }
         var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
         for (workload, mount) in all {
             table.add([
                 workload.description, mount.target, source(of: mount),
-                roleDescription(of: mount, data[workload] ?? DataSettings()),
+                roleDescription(of: mount, data[workload] ?? VolumeDataSettings()),
             ])
         }
         return table.text
     }
 
-    package func json(_ data: [WorkloadName: DataSettings]) -> JSON {
+    package func json(_ data: [WorkloadName: VolumeDataSettings]) -> JSON {
         .list(
             all.map { workload, mount in
                 let volume: String = if case .named(let name) = mount.source { name } else { mount.volume }
@@ -29,20 +29,20 @@ extension AppliedMounts {
                     "source": .text(source(of: mount)),
                     "role": .text(mount.role.rawValue),
                     "volume": volume.isEmpty ? .null : .text("\(workload.namespace)/\(volume)"),
-                    "says": .text(roleDescription(of: mount, data[workload] ?? DataSettings())),
+                    "says": .text(roleDescription(of: mount, data[workload] ?? VolumeDataSettings())),
                 ])
             })
     }
 
     /// Returns warnings for mounts that are implicitly excluded from copies and backups, and for mounts that a heuristic has
     /// classified as shared.
-    package func warnings(_ data: [WorkloadName: DataSettings]) -> [String] {
+    package func warnings(_ data: [WorkloadName: VolumeDataSettings]) -> [String] {
         all.compactMap { workload, mount in
             guard let path = mount.path, reasons[path] != nil,
                 mount.role == .shared || data[workload]?.isProtected == true
             else { return nil }
             return
-                "warning: \(workload): \(path) is \(roleDescription(of: mount, data[workload] ?? DataSettings()))"
+                "warning: \(workload): \(path) is \(roleDescription(of: mount, data[workload] ?? VolumeDataSettings()))"
         }
     }
 
@@ -50,7 +50,7 @@ extension AppliedMounts {
         if case .named(let name) = mount.source { name } else { mount.path ?? "the image" }
     }
 
-    private func roleDescription(of mount: Mount, _ data: DataSettings) -> String {
+    private func roleDescription(of mount: Mount, _ data: VolumeDataSettings) -> String {
         let reason: String = mount.path.flatMap { reasons[$0] }.map { ", since \($0)" } ?? ""
         switch mount.role {
         case .data:

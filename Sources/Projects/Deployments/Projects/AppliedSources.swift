@@ -106,10 +106,10 @@ package struct AppliedSources {
         -> Archive?
     {
         let store = ProjectStore(paths)
-        let standing: AppliedSource? = AppliedSource.latest(
-            of: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
+        let standing: AppliedFilesArchive? = AppliedFilesArchive.latestByNamespace(
+            in: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
         ).values.max { $0.time < $1.time }
-        var source: AppliedSource? = standing
+        var source: AppliedFilesArchive? = standing
         var packed: Archive?
         do throws(CommandError) {
             guard var archive = try archive() else { return nil }
@@ -124,7 +124,7 @@ package struct AppliedSources {
             if digest != standing?.digest || AppliedSources.isHostUnavailable(standing?.host ?? "", paths) {
                 // Give this apply a later timestamp than the previous one, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
-                source = AppliedSource(
+                source = AppliedFilesArchive(
                     digest: digest, host: ImageHost.ownName(paths) ?? "",
                     time: max(now, standing.map { $0.time + .milliseconds(1) } ?? now))
             }

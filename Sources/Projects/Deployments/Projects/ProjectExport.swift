@@ -38,7 +38,7 @@ package struct ProjectExport {
                 "this host may not read \(sealed.workload)",
                 fix: "run this command on a manager: see mesh hosts")
         }
-        let applied: [AppliedSource] = specs.compactMap(\.appliedSource).sorted { $0.time > $1.time }
+        let applied: [AppliedFilesArchive] = specs.compactMap(\.appliedSource).sorted { $0.time > $1.time }
         guard let latest = applied.first else {
             throw CommandError(
                 "the files of \(project) are not stored; this happens if an earlier release applied, "
@@ -78,7 +78,7 @@ package struct ProjectExport {
         }
         entries += current
         sources.append(source)
-        var seen: Set<ProjectDirectory> = []
+        var seen: Set<ArchivedProjectDirectory> = []
         for files in specs.flatMap(\.projectDirectories) where seen.insert(files).inserted {
             guard let tree = store.archive(files.digest) else {
                 throw CommandError(
@@ -111,7 +111,7 @@ package struct ProjectExport {
                 guard
                     let index = paths.lazy.compactMap({ path in applied.firstIndex { $0.path == path } })
                         .first,
-                    let name = spec.configurationWithoutPeers.flatMap(origin.carriedName),
+                    let name = spec.configurationWithoutPeers.flatMap(origin.embeddedFileName),
                     let content = spec.files.first(where: { $0.name == name })?.content,
                     content != applied[index].content
                 else { continue }
@@ -135,15 +135,19 @@ package struct ProjectExport {
     /// Writes the files to a new or empty directory, so that they never mix with a user's files. A new directory is accessible
     /// only to its owner, because the files may contain secrets.
     package func write(to directory: String) throws(CommandError) {
-        guard FileStatus(directory)?.isDirectory != false, FileBytes.names(in: directory).isEmpty else {
+        guard FileStatus(directory)?.isDirectory != false,
+            FileBytes.entryNames(inDirectory: directory).isEmpty
+        else {
             throw CommandError(
                 "\(directory) exists, and isn't an empty directory", fix: "specify a new directory")
         }
         var isNew: Bool = false
         do throws(FileError) {
-            isNew = try Directory.make(directory, parentMode: 0o755)
+            isNew = try Directory.createWithParents(directory, parentMode: 0o755)
             try FileArchive.write(entries, into: directory)
-            guard Durable.syncFileSystem(of: directory) else { throw FileError(directory, call: "fsync") }
+            guard DurableFileOperations.syncFileSystem(of: directory) else {
+                throw FileError(directory, call: "fsync")
+            }
         } catch {
             for name in Set(entries.map { $0.path.prefix { $0 != "/" } }) {
                 _ = try? removeTree("\(directory)/\(name)")

@@ -51,7 +51,7 @@ package final class ProjectReceiver {
         }
         top = "\(FilePath.resolved(home))/mesh-projects/\(project.name)"
         coming = top + "/coming"
-        try Directory.make(top, parentMode: 0o700)
+        try Directory.createWithParents(top, parentMode: 0o700)
         // The descriptor is never closed, so that the lock is held until this process exits.
         let lock: Int32 = open(top, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if flock(lock, LOCK_EX | LOCK_NB) != 0 {
@@ -85,7 +85,7 @@ package final class ProjectReceiver {
     }
 
     private func receive() throws {
-        try Directory.make("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
+        try Directory.createWithParents("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
         while case let frame = try ProjectReceiver.readFrame(),
             let part = frame.first.flatMap(SentProject.FrameKind.init),
             part != .end
@@ -124,7 +124,7 @@ package final class ProjectReceiver {
         // Create symbolic links in the staging directory to this host's copies of the unsent paths, so that the command finds them.
         for path in project.unsent
         where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
-            try Directory.make(
+            try Directory.createWithParents(
                 FilePath.directory(of: "\(stagingDirectory)/\(path)"), mode: 0o755, parentMode: 0o755)
             symlink("\(top)/\(path)", "\(stagingDirectory)/\(path)")
         }
@@ -135,7 +135,7 @@ package final class ProjectReceiver {
                 + (newBinds.contains(bind)
                     ? "is created as \(top)/\(bind) from your local files; later applies don't overwrite them"
                     : FileStatus("\(top)/\(bind)")?.isDirectory != false
-                        && FileBytes.names(in: "\(top)/\(bind)").isEmpty
+                        && FileBytes.entryNames(inDirectory: "\(top)/\(bind)").isEmpty
                         ? "keeps the project's existing data; mesh volume list shows where"
                         : "is \(top)/\(bind), and keeps its files")
         }
@@ -268,7 +268,7 @@ package final class ProjectReceiver {
         }
         let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
         try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
-        try Directory.make("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
+        try Directory.createWithParents("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
         for bind in binds where FileStatus("\(stagingDirectory)/\(bind)") != nil {
             try installInitialFiles(bind)
         }
@@ -276,13 +276,13 @@ package final class ProjectReceiver {
             if isInside(gone), isAsSent(gone) { unlink("\(top)/\(gone)") }
         }
         for (path, entry) in kept where entry.isDirectory && isInside(path) {
-            try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
+            try Directory.createWithParents("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
         // Skip files that have left the staging directory, because a file inside a new writable bind mount was moved with that mount.
         for path in changed where FileStatus("\(stagingDirectory)/\(path)", followsLink: false) != nil {
             try move(path, to: path)
         }
-        guard Durable.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
+        guard DurableFileOperations.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
     }
 
@@ -290,7 +290,7 @@ package final class ProjectReceiver {
     /// exists, its entries are moved individually.
     private func installInitialFiles(_ bind: String) throws {
         guard !project.directory.isWithin(path: bind) else {
-            for name in FileBytes.names(in: "\(stagingDirectory)/\(bind)") {
+            for name in FileBytes.entryNames(inDirectory: "\(stagingDirectory)/\(bind)") {
                 try installInitialFiles("\(bind)/\(name)")
             }
             return
@@ -316,13 +316,14 @@ package final class ProjectReceiver {
                 }
             }
         }
-        guard Durable.rename("\(top)/\(draft)", to: "\(top)/\(bind)") else {
+        guard DurableFileOperations.rename("\(top)/\(draft)", to: "\(top)/\(bind)") else {
             throw WriteFailure.unwritable("\(top)/\(bind)")
         }
     }
 
     private func move(_ path: String, to target: String) throws {
-        try Directory.make(FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
+        try Directory.createWithParents(
+            FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
         guard rename("\(stagingDirectory)/\(path)", "\(top)/\(target)") == 0 else {
             throw WriteFailure.unwritable("\(top)/\(target)")
         }

@@ -38,7 +38,7 @@ package struct ProjectSender {
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
         // Use the project name that is written in the compose files. The name is part of the bind mount paths on the remote host,
         // and those paths must stay the same if the project is renamed.
-        let written: String? = compose.map { ProjectIdentity.normalized($0.plan.project.name) }
+        let written: String? = compose.map { ComposeProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProject(
             name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
@@ -236,7 +236,9 @@ package struct ProjectSender {
                 path.isEmpty || part != .kept || !writable.contains(location),
                 let status = FileStatus(location, followsLink: path.isEmpty)
             else { continue }
-            if status.isDirectory { open += FileBytes.names(in: location).map { "\(path)/\($0)" } }
+            if status.isDirectory {
+                open += FileBytes.entryNames(inDirectory: location).map { "\(path)/\($0)" }
+            }
             guard !isIgnored else { continue }
             guard status.size <= Limits.projectBytesMaximum, status.isLink || access(location, R_OK) == 0
             else {

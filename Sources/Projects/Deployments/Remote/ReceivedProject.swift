@@ -19,7 +19,7 @@ package struct ReceivedProject: Sendable {
     /// The project's directory on the sending machine.
     let origin: String
     /// The project's identity as determined by the sender, because only that machine knows the symbolic links in the project's path.
-    let identity: ProjectIdentity?
+    let identity: ComposeProjectIdentity?
 
     package var isStaged: Bool { currentTop != top }
 

@@ -54,7 +54,7 @@ package struct SentProject: Sendable {
     /// The sender's uid, or nil if a service runs as that uid. A non-root receiver becomes the owner of the files with this uid.
     var ownUser: UInt32?
     /// The project's identity. Nil if the sender runs an earlier release, or if the files aren't a compose project.
-    var identity: ProjectIdentity?
+    var identity: ComposeProjectIdentity?
 
     /// The project's directory, relative to its root on the remote host.
     var directory: String { "files/of/\(name)" }
@@ -101,7 +101,7 @@ extension SentProject {
         binds = try fields.texts(9)
         if fields.count > 10 { unsent = try fields.texts(10) }
         ownUser = fields[11]?.asUnsigned.flatMap { UInt32(exactly: $0) }
-        identity = try fields[12].map(ProjectIdentity.init)
+        identity = try fields[12].map(ComposeProjectIdentity.init)
         try fields.require(name.isPlainRelativePath && !name.contains("/"), "name")
         try fields.require((binds + unsent).allSatisfy(\.isPlainRelativePath), "binds")
     }

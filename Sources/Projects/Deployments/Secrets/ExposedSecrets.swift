@@ -21,23 +21,25 @@ package enum ExposedSecrets {
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
         let earlier = PlainTextOrderHosts((try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
         var hasOthers = false
-        let lines: [String] = FileBytes.names(in: paths.ordersDirectory(.domain)).sorted().compactMap { key in
-            guard key.hasPrefix(PlacementOrder.keyPrefix),
-                let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
-                !IdentityPattern.meshOwn.matches(spec.workload)
-            else { return nil }
-            let found = secretLocations(in: spec)
-            // A spec without a salt predates the encryption of deployment orders, so any host could read it.
-            guard
-                names.isEmpty || names.contains(where: { $0.matches(spec.workload) }) || spec.saltLine.isEmpty
-                    || earlier.requirePlainTextOrders(of: spec.workload)
-            else {
-                hasOthers = hasOthers || !found.isEmpty
-                return nil
+        let lines: [String] = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).sorted()
+            .compactMap { key in
+                guard key.hasPrefix(PlacementOrder.keyPrefix),
+                    let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
+                    !IdentityPattern.meshOwn.matches(spec.workload)
+                else { return nil }
+                let found = secretLocations(in: spec)
+                // A spec without a salt predates the encryption of deployment orders, so any host could read it.
+                guard
+                    names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
+                        || spec.saltLine.isEmpty
+                        || earlier.requirePlainTextOrders(of: spec.workload)
+                else {
+                    hasOthers = hasOthers || !found.isEmpty
+                    return nil
+                }
+                return found.isEmpty
+                    ? nil : Table.sanitized("  \(spec.workload): \(found.joined(separator: ", "))") + "\n"
             }
-            return found.isEmpty
-                ? nil : Table.sanitized("  \(spec.workload): \(found.joined(separator: ", "))") + "\n"
-        }
         let others =
             hasOthers
             ? "mesh: deployment orders of workloads that \(host.name) may not run are encrypted; "

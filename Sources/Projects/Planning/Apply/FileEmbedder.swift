@@ -23,10 +23,10 @@ struct FileEmbedder {
 
     /// Returns the original locations of the user's files that were embedded in the spec as volumes.
     private func origins(from applied: AppliedWorkload, to carrying: AppliedWorkload, on host: String)
-        -> [FileOrigin]
+        -> [EmbeddedFileSource]
     {
         let spec: WorkloadSpec = applied.spec
-        var found: [FileOrigin] = spec.fileOrigins
+        var found: [EmbeddedFileSource] = spec.fileOrigins
         for index in found.indices { found[index].host = host }
         for (before, after) in zip(applied.configuration.programImages, carrying.configuration.programImages)
         {
@@ -41,7 +41,7 @@ struct FileEmbedder {
                 }
                 guard let path else { continue }
                 found.append(
-                    FileOrigin(
+                    EmbeddedFileSource(
                         program: before.program, target: volume.target, path: path,
                         confinement: spec.mounts.first { $0.path == path }?.confiningDirectory, host: host))
             }
@@ -120,7 +120,7 @@ struct FileEmbedder {
                     spec.paths.append(stated?.path ?? whole)
                     continue
                 }
-                file.name = GeneratedVolume.name(ofFile: whole)
+                file.name = GeneratedVolume.volumeName(forFile: whole)
                 spec.mounts.removeAll { $0 == stated }
                 volumes[index].source = .named(file.name)
                 spec.files.append(file)

@@ -12,7 +12,7 @@ struct InstanceAddressChoice {
     private let draft: PlanDraft
     private let applied: [WorkloadSpec]
     /// The address book, which is requested only when a salt is needed.
-    private lazy var book: AddressBook? = {
+    private lazy var book: VirtualAddressDirectory? = {
         guard case .addressBook(var book)? = draft.ask(.addressBook) else { return nil }
         let current = Set(draft.facts.specs.map(\.workload))
         for spec in applied where !current.contains(spec.workload) { book?.add(spec) }
@@ -55,14 +55,14 @@ struct InstanceAddressChoice {
             return
         }
         workload.spec.addressing = .own(
-            salt: book?.salt(for: workload.spec, after: salt) ?? salt ?? 0,
+            salt: book?.collisionFreeSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
         // Allow only a server to call its own name. In other workloads, such a call would mean what it does for `mesh run`: that
         // the name resolves to the other instances (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
-        let calls: [WorkloadConfiguration.Call] = workload.configuration.calls
-        let own: [WorkloadConfiguration.Call] = (workload.compose?.ownCalls ?? []).filter {
+        let calls: [WorkloadConfiguration.CallRule] = workload.configuration.calls
+        let own: [WorkloadConfiguration.CallRule] = (workload.compose?.ownCalls ?? []).filter {
             !calls.contains($0)
         }
         if calls.count + own.count <= Limits.configurationListMaximum { workload.configuration.calls += own }

@@ -32,7 +32,7 @@ package struct NetworkLinks {
         let near: [WorkloadName] =
             [own] + configuration.calls.map(\.target).filter { $0.namespace == own.namespace }
         var taken = Set(
-            near.map(\.name) + configuration.names.map { MeshNames.replacingUnderscores($0.name) })
+            near.map(\.name) + configuration.names.map { MeshDNSNames.replacingUnderscores($0.name) })
         var callers: [(WorkloadName, String)] = []
         for member in members {
             let isSibling: Bool = member.workload.namespace == own.namespace
@@ -50,8 +50,8 @@ package struct NetworkLinks {
             }
             // Skip aliases from the same project, because adding those names would restart the service at its next apply.
             for alias in isSibling ? [] : shared.flatMap(\.aliases)
-            where taken.insert(MeshNames.replacingUnderscores(alias.lowercased())).inserted {
-                let name: NameAlias? = try? ConfigurationGrammar.nameAlias(
+            where taken.insert(MeshDNSNames.replacingUnderscores(alias.lowercased())).inserted {
+                let name: NameAlias? = try? ConfigurationGrammar.parseNameAlias(
                     "\(alias)=\(member.workload)", namespace: own.namespace)
                 if let name { configuration.names.append(name) }
             }
@@ -120,7 +120,7 @@ package struct NetworkLinks {
             draft.addOrders([order], in: scope)
             guard !isStopped, !spec.schedule.isSet else { continue }
             var state = AwaitedState(name, scope, .linked)
-            state.version = spec.version(turn: turn)
+            state.version = spec.versionHash(restartCount: turn)
             draft.add(.awaitState(state))
         }
     }

@@ -48,9 +48,9 @@ struct PortPublishing {
         guard way != .direct else { return [workload] }
         var inner = workload
         inner.configuration.publish.removeAll { $0.callee == nil }
-        inner.configuration.allowCalls(name.portRelay, for: published)
+        inner.configuration.allowCalls(from: name.portRelay, for: published)
         if way == .gateway {
-            inner.configuration.allowCalls(.gateway, for: published)
+            inner.configuration.allowCalls(from: .gateway, for: published)
             inner.spec.published = published
         }
         return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
@@ -59,7 +59,7 @@ struct PortPublishing {
     /// Chooses how to open the ports. Prefers the gateway, unless that would stop or restart a workload that uses an earlier
     /// release's method.
     private func publishingMethod(
-        of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?
+        of workload: AppliedWorkload, _ lines: [PortPublication], after former: WorkloadSpec?
     ) -> PublishingMethod {
         let placement = workload.spec.placement
         var isSingle = scope == .host && placement.range?.most ?? 1 <= 1
@@ -88,7 +88,8 @@ struct PortPublishing {
     }
 
     /// Returns whether the current policy allows `caller` to connect to `callee` on every port in `lines`.
-    private func policyAllows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool
+    private func policyAllows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [PortPublication])
+        -> Bool
     {
         guard let policy = draft.policy else { return true }
         return lines.allSatisfy { line in
@@ -99,21 +100,21 @@ struct PortPublishing {
         }
     }
 
-    private func portRelay(of workload: AppliedWorkload, _ published: [Publication]) -> AppliedWorkload {
+    private func portRelay(of workload: AppliedWorkload, _ published: [PortPublication]) -> AppliedWorkload {
         let name = workload.spec.workload
         var portRelay = WorkloadConfiguration(workload: name.portRelay)
-        portRelay.command = PortTarget.command
+        portRelay.command = PortForwardingTarget.command
         portRelay.datapath = workload.configuration.datapath
         portRelay.placement.count = .eachHost
         for (index, publication) in published.enumerated() {
             let port = PortPublishing.firstPort + UInt16(index)
-            var own: Publication = publication.withoutOwnHostOption
+            var own: PortPublication = publication.withoutOwnHostOption
             own.target = port
             portRelay.publish.append(own)
-            let way = PortTarget(
+            let way = PortForwardingTarget(
                 port: ServicePort(port, publication.port.protocol), callee: name, target: publication.target)
             portRelay.command.append(way.commandArgument)
-            let call = WorkloadConfiguration.Call(target: name, port: publication.target)
+            let call = WorkloadConfiguration.CallRule(target: name, port: publication.target)
             if !portRelay.calls.contains(call) { portRelay.calls.append(call) }
         }
         return AppliedWorkload(portRelay, source: workload.spec.source, directory: "/")

@@ -18,17 +18,20 @@ struct ProjectDirectories {
         _ spec: inout WorkloadSpec, after current: WorkloadSpec?, in scope: OrderScope
     ) {
         for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
-            spec.mounts[index].files = files(of: mount, in: spec, after: current?.mount(like: mount)?.files)
+            spec.mounts[index].files = files(
+                of: mount, in: spec, after: current?.mount(withSameTargetAs: mount)?.files)
         }
         spec.mounts.removeAll { $0.role == .project && $0.files == nil }
     }
 
-    private mutating func files(of mount: Mount, in spec: WorkloadSpec, after current: ProjectDirectory?)
-        -> ProjectDirectory?
+    private mutating func files(
+        of mount: Mount, in spec: WorkloadSpec, after current: ArchivedProjectDirectory?
+    )
+        -> ArchivedProjectDirectory?
     {
         guard let path = mount.path, let here = draft.facts.domain?.localHostName else { return nil }
         let relative = String(path.dropFirst(spec.directory.count + 1))
-        let former: ProjectDirectory? = current?.relativePath == relative ? current : nil
+        let former: ArchivedProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchive? = draft.archive(of: path)
         // Keep the previously applied files if this checkout lacks them, because a second checkout may simply be incomplete.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
@@ -46,6 +49,6 @@ struct ProjectDirectories {
             return former
         }
         if former?.digest != digest { new[digest, default: []].append(spec.workload) }
-        return ProjectDirectory(digest: digest, host: here, path: path, relativePath: relative)
+        return ArchivedProjectDirectory(digest: digest, host: here, path: path, relativePath: relative)
     }
 }

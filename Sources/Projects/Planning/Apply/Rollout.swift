@@ -107,7 +107,9 @@ struct Rollout {
         // Force a new version with a new salt if the `init` setting or the addresses changed, because neither affects the version
         // by itself.
         let needsSalt: Bool =
-            old.map { $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasOtherAddresses(than: $0) }
+            old.map {
+                $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasDifferentInstanceAddresses(from: $0)
+            }
             ?? false
         if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
 
@@ -185,7 +187,7 @@ struct Rollout {
         // A change of only the instance addresses isn't a replacement, because docker replaces no container when a service only
         // gets more replicas.
         return keys.count > 1
-            || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasOtherAddresses) != true
+            || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasDifferentInstanceAddresses) != true
     }
 
     private func assignHomeHost(
@@ -334,7 +336,8 @@ struct Rollout {
 
     private func awaitedState(_ step: Step, movable: Set<WorkloadName>) -> AwaitedState {
         var state = AwaitedState(step.name, step.scope, .applied(step.change, isSame: step.isSame))
-        state.version = step.isSame && step.scope == .domain ? nil : step.spec.version(turn: step.turn)
+        state.version =
+            step.isSame && step.scope == .domain ? nil : step.spec.versionHash(restartCount: step.turn)
         state.isChange =
             step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
         state.awaitsHealth = step.scope == .domain

@@ -45,7 +45,8 @@ extension AppliedWorkload {
             else { return volume }
             var mount: Mount = spec.mounts[index]
             mount.source = .path(oldPath)
-            guard mount.isBackedByImplicitVolume || mount.files != nil, mount == standing.mount(like: mount)
+            guard mount.isBackedByImplicitVolume || mount.files != nil,
+                mount == standing.mount(withSameTargetAs: mount)
             else {
                 return volume
             }

@@ -14,7 +14,7 @@ package struct KnownProject: Hashable {
         case namespace
     }
 
-    package var identity: ProjectIdentity
+    package var identity: ComposeProjectIdentity
     package var evidence: IdentitySource
     /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, or is on
     /// another machine.
@@ -26,22 +26,24 @@ package struct KnownProject: Hashable {
     /// Whether `mesh eject` or a failed import has left the project in docker since it was last applied.
     package var isEjected: Bool = false
 
-    package init(_ identity: ProjectIdentity, _ evidence: IdentitySource) {
+    package init(_ identity: ComposeProjectIdentity, _ evidence: IdentitySource) {
         self.identity = identity
         self.evidence = evidence
     }
 
     /// - Parameter specs: the namespace's compose services, or empty if only its data is left.
-    package init(namespace: String, specs: [WorkloadSpec], recorded: ProjectIdentity?) {
-        let newest: ProjectIdentity? = specs.filter { $0.composeOrigin?.project.namespace == namespace }.max {
+    package init(namespace: String, specs: [WorkloadSpec], recorded: ComposeProjectIdentity?) {
+        let newest: ComposeProjectIdentity? = specs.filter {
+            $0.composeOrigin?.project.namespace == namespace
+        }.max {
             $0.appliedSource?.time.milliseconds ?? 0 < $1.appliedSource?.time.milliseconds ?? 0
         }?.composeOrigin?.project
         let inferred: String? = specs.lazy.compactMap(KnownProject.writtenName).first
-        var earlier = ProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
+        var earlier = ComposeProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
         // If the recorded identity is an alias, prefer it to the one in the deployment orders. A repeated apply updates the
         // record even if it changes no order.
-        let known: ProjectIdentity? =
+        let known: ComposeProjectIdentity? =
             newest == nil || newest?.writtenName == recorded?.writtenName && recorded?.isAlias == true
             ? recorded : newest
         self.init(known ?? earlier, known != nil ? .recorded : inferred == nil ? .namespace : .inferred)
@@ -67,8 +69,10 @@ package struct KnownProject: Hashable {
 
     /// Returns whether the project was, or could have been, created under this name.
     func wasCreated(as writtenName: String) -> Bool {
-        let name: String = ProjectIdentity.name(of: writtenName)
-        guard evidence == .namespace else { return ProjectIdentity.name(of: identity.writtenName) == name }
+        let name: String = ComposeProjectIdentity.name(of: writtenName)
+        guard evidence == .namespace else {
+            return ComposeProjectIdentity.name(of: identity.writtenName) == name
+        }
         // Accept the normalized name too, because earlier releases used it for projects sent over ssh.
         return [
             ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
@@ -78,8 +82,8 @@ package struct KnownProject: Hashable {
     }
 }
 
-extension ProjectIdentity {
+extension ComposeProjectIdentity {
     /// Whether the project's name is an alias: an earlier release named the project after a symbolic link's target, and the
     /// link's own name now refers to it.
-    package var isAlias: Bool { name != ProjectIdentity.name(of: writtenName) }
+    package var isAlias: Bool { name != ComposeProjectIdentity.name(of: writtenName) }
 }

@@ -37,7 +37,7 @@ package struct ProjectChoice {
     /// The project's name without the variables that earlier releases ignored, or nil if none of them is set.
     package var nameWithoutVariables: String?
 
-    private var name: String { ProjectIdentity.name(of: writtenName) }
+    private var name: String { ComposeProjectIdentity.name(of: writtenName) }
 
     package init(writtenName: String, typedDirectory: String? = nil) {
         self.writtenName = writtenName
@@ -45,16 +45,16 @@ package struct ProjectChoice {
     }
 
     /// Returns whether this recorded identity determines the project, regardless of which other projects exist.
-    package func isDetermined(by recorded: ProjectIdentity) -> Bool {
+    package func isDetermined(by recorded: ComposeProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
     /// The identity to use with a host whose release can't list its projects.
-    package var earlierIdentity: ProjectIdentity {
-        ProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
+    package var earlierIdentity: ComposeProjectIdentity {
+        ComposeProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
     }
 
-    package func identity(among projects: [KnownProject]) throws(PlanRefusal) -> ProjectIdentity {
+    package func identity(among projects: [KnownProject]) throws(PlanRefusal) -> ComposeProjectIdentity {
         if resolved != nil, typedDirectory != nil,
             let same = projects.first(where: {
                 $0.identity.name == name && $0.typedDirectory == typedDirectory
@@ -88,7 +88,7 @@ package struct ProjectChoice {
         try rejectRetargetedLink(among: projects)
         try rejectChangedProjectName(among: projects)
 
-        var identity = ProjectIdentity(writtenName: writtenName)
+        var identity = ComposeProjectIdentity(writtenName: writtenName)
         if projects.contains(where: { $0.isInUse && $0.identity.namespace == identity.namespace }) {
             identity.namespace = ProjectChoice.separateNamespace(for: name)
         }
@@ -105,7 +105,7 @@ package struct ProjectChoice {
     /// Returns the project that an earlier release created from a symbolic link's target, if any.
     private func earlierProject(read readings: [Candidate], among projects: [KnownProject])
         throws(PlanRefusal)
-        -> ProjectIdentity?
+        -> ComposeProjectIdentity?
     {
         var found: [(project: KnownProject, writtenName: String)] = []
         for reading in readings {
@@ -120,7 +120,7 @@ package struct ProjectChoice {
         }
         guard found.count <= 1 else { throw ambiguityError(found.map(\.project)) }
         return found.first.map {
-            var identity: ProjectIdentity = updatedIdentity($0.project, as: $0.writtenName)
+            var identity: ComposeProjectIdentity = updatedIdentity($0.project, as: $0.writtenName)
             identity.name = name
             return identity
         }
@@ -141,12 +141,12 @@ package struct ProjectChoice {
         return used.first ?? matches[0]
     }
 
-    private func updatedIdentity(_ project: KnownProject, as spelling: String) -> ProjectIdentity {
-        var identity: ProjectIdentity = project.identity
+    private func updatedIdentity(_ project: KnownProject, as spelling: String) -> ComposeProjectIdentity {
+        var identity: ComposeProjectIdentity = project.identity
         let isOwnSpelling: Bool =
             project.evidence == .namespace || identity.writtenName.lowercased() == spelling.lowercased()
         guard project.evidence != .recorded, isOwnSpelling else { return identity }
-        identity.name = ProjectIdentity.name(of: spelling)
+        identity.name = ComposeProjectIdentity.name(of: spelling)
         let isNormalized: Bool =
             identity.namespace == ProgramName.sanitized(identity.name)
             && identity.namespace != ProgramName.sanitized(spelling)
@@ -155,7 +155,8 @@ package struct ProjectChoice {
     }
 
     private func ambiguityError(_ projects: [KnownProject]) -> PlanRefusal {
-        let names: [String] = projects.map { ProjectIdentity.name(of: $0.identity.writtenName) }.sorted()
+        let names: [String] = projects.map { ComposeProjectIdentity.name(of: $0.identity.writtenName) }
+            .sorted()
         return .invalid(
             "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
                 + "created; nothing was changed",
@@ -165,7 +166,7 @@ package struct ProjectChoice {
     /// Throws if two different names normalize to the same one. For example, compose turns both `магазин-prod` and `склад-prod`
     /// into `prod`, and they may be two projects or one that was renamed.
     private func rejectNameCollision(of project: KnownProject) throws(PlanRefusal) {
-        let own: String = ProjectIdentity(writtenName: writtenName).nonASCIILetters
+        let own: String = ComposeProjectIdentity(writtenName: writtenName).nonASCIILetters
         let other: String = project.identity.nonASCIILetters
         guard project.isInUse, !project.identity.isAlias, !own.isEmpty, !other.isEmpty, own != other else {
             return
@@ -200,7 +201,7 @@ package struct ProjectChoice {
 
     /// Throws if an earlier release resolved this same command to a different project, whose data the user may expect.
     private func rejectChangedProjectName(among projects: [KnownProject]) throws(PlanRefusal) {
-        guard let former = nameWithoutVariables.map(ProjectIdentity.name),
+        guard let former = nameWithoutVariables.map(ComposeProjectIdentity.name),
             projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
         else { return }
         throw .invalid(

@@ -60,9 +60,9 @@ struct EmbeddedFileRefresher {
     }
 
     private func refresh(
-        _ origin: FileOrigin, in spec: inout WorkloadSpec, _ configuration: WorkloadConfiguration
+        _ origin: EmbeddedFileSource, in spec: inout WorkloadSpec, _ configuration: WorkloadConfiguration
     ) throws(PlanRefusal) {
-        guard let name = origin.carriedName(in: configuration),
+        guard let name = origin.embeddedFileName(in: configuration),
             let path = origin.host == here ? origin.path : pathInCheckout(of: origin.path, in: spec)
         else { return }
         guard let edited = draft.filesAnswer(.file(path, confinement: origin.confinement)).first else {

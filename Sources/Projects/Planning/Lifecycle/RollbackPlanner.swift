@@ -51,7 +51,7 @@ struct RollbackPlanner {
         guard scope == .domain, let domain = draft.facts.domain, let first = versions.first?.earlier else {
             return versions.map { earlier, later in
                 var spec: WorkloadSpec = earlier
-                spec.inheritRoles(of: later)
+                spec.inheritMountRoles(from: later)
                 return spec
             }
         }

@@ -93,6 +93,6 @@ package struct ScopeFacts {
         if includesJobs { return true }
         guard !spec.job.isDeclared else { return false }
         return hasFailed || !spec.published.isEmpty
-            || spec.decodedConfiguration?.isServer(spec.placement) == true
+            || spec.decodedConfiguration?.looksLikeServer(spec.placement) == true
     }
 }

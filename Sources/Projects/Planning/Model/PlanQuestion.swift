@@ -96,7 +96,7 @@ package indirect enum PlanAnswer {
     case configuration(WorkloadConfiguration?)
     case runs(OneOffRuns)
     case holds([VolumeHold])
-    case addressBook(AddressBook?)
+    case addressBook(VirtualAddressDirectory?)
     case policy(CompiledPolicy?)
 }
 

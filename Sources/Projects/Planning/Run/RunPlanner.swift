@@ -269,7 +269,7 @@ struct RunPlanner {
     private func withUniqueFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = given
         for (index, file) in given.spec.files.enumerated() {
-            let own: String = GeneratedVolume.name(ofFile: draft.deriveBytes().hex)
+            let own: String = GeneratedVolume.volumeName(forFile: draft.deriveBytes().hex)
             workload.spec.files[index].name = own
             for (number, volume) in given.configuration.image.volumes.enumerated()
             where volume.source == .named(file.name) {

@@ -194,16 +194,16 @@ package struct AlertLedger: Hashable, Sendable {
 
     var item: CBOR {
         .array([
-            .array(incidents.map(\.item)), .members(seen, as: CBOR.unsigned),
-            .members(duties) { .array([.unsigned($0.turn), .text($0.host)]) },
+            .array(incidents.map(\.item)), .textKeyedMap(seen, as: CBOR.unsigned),
+            .textKeyedMap(duties) { .array([.unsigned($0.turn), .text($0.host)]) },
         ])
     }
 
     init(_ item: CBOR?) {
         guard let fields = try? CBORFields(array: item, atLeast: 3) else { return }
         incidents = fields.parsableElements(0, as: Incident.init)
-        seen = fields.parsableMembers(1, as: \.asCounter)
-        duties = fields.parsableMembers(2) { duty in
+        seen = fields.parsableMapEntries(1, as: \.asCounter)
+        duties = fields.parsableMapEntries(2) { duty in
             guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
@@ -216,7 +216,7 @@ extension Incident {
     var item: CBOR {
         .array([
             .text(origin), .unsigned(number), trouble.item, since.item, end?.item ?? .null,
-            suspectedRunnerStart.map { .unsigned($0) } ?? .null, .members(told, as: CBOR.unsigned),
+            suspectedRunnerStart.map { .unsigned($0) } ?? .null, .textKeyedMap(told, as: CBOR.unsigned),
         ])
     }
 
@@ -228,7 +228,7 @@ extension Incident {
         self.init(origin: origin, number: number, trouble, since: since)
         end = WallTime(fields[4])
         suspectedRunnerStart = fields[5]?.asCounter
-        told = fields.parsableMembers(6, as: \.asCounter)
+        told = fields.parsableMapEntries(6, as: \.asCounter)
     }
 }
 

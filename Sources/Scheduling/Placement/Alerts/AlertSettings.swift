@@ -58,7 +58,7 @@ package struct AlertReceiver: Hashable, Sendable {
     var item: CBOR {
         .array([
             .text(form.rawValue), .text(address), .texts(recipients),
-            .members(options, as: CBOR.text),
+            .textKeyedMap(options, as: CBOR.text),
             .texts(kinds), .texts(names),
         ])
     }
@@ -67,7 +67,7 @@ package struct AlertReceiver: Hashable, Sendable {
         guard let fields = try? CBORFields(array: item, atLeast: 6) else { return nil }
         try? self.init(fields.enumCase(0), fields.text(1))
         recipients = fields.parsableElements(2, as: \.asText)
-        options = fields.parsableMembers(3, as: \.asText)
+        options = fields.parsableMapEntries(3, as: \.asText)
         kinds = fields.parsableElements(4, as: \.asText)
         names = fields.parsableElements(5, as: \.asText)
     }

@@ -23,7 +23,7 @@ package struct AlertStatus: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         CBOR.array([
             ledger.item, .unsigned(revision), settingsTime.item, .texts(senders), .texts(behind),
-            .array(troubles.map(\.item)), .members(failures, as: CBOR.text),
+            .array(troubles.map(\.item)), .textKeyedMap(failures, as: CBOR.text),
         ]).encoded()
     }
 
@@ -37,7 +37,7 @@ package struct AlertStatus: Hashable, Sendable {
         senders = fields.parsableElements(3, as: \.asText)
         behind = fields.parsableElements(4, as: \.asText)
         troubles = fields.parsableElements(5, as: AlertCondition.init)
-        failures = fields.parsableMembers(6, as: \.asText)
+        failures = fields.parsableMapEntries(6, as: \.asText)
     }
 }
 

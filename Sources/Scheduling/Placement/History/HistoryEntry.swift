@@ -60,7 +60,7 @@ extension HistoryEntry {
         .array([
             time.item, count > 1 ? first.item : .null, .unsigned(count), .text(kind), .text(name),
             .unsigned(UInt64(instance)), .text(text), .text(output),
-            .members(details, as: CBOR.text),
+            .textKeyedMap(details, as: CBOR.text),
         ])
     }
 
@@ -78,7 +78,7 @@ extension HistoryEntry {
             text = try fields.text(6)
             output = try fields.text(7)
         } catch { return nil }
-        details = fields.parsableMembers(8, as: \.asText)
+        details = fields.parsableMapEntries(8, as: \.asText)
     }
 }
 

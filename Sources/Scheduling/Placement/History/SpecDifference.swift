@@ -42,7 +42,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.runsAsProcessOne != spec.runsAsProcessOne, before.images.isEmpty == after.images.isEmpty {
             fixed.append("init")
         }
-        if spec.hasOtherAddresses(than: old) { fixed.append("its instances' addresses") }
+        if spec.hasDifferentInstanceAddresses(from: old) { fixed.append("its instances' addresses") }
         if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }
@@ -68,14 +68,16 @@ extension WorkloadSpec {
         environment.first { $0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
     }
 
-    fileprivate var openInput: String? { environment.first { $0.hasPrefix(OpenInput.variableName + "=") } }
+    fileprivate var openInput: String? {
+        environment.first { $0.hasPrefix(PersistentStandardInput.variableName + "=") }
+    }
 
     /// The environment variables that the workload's source file sets, without those that mesh adds.
     fileprivate var userEnvironment: [String] {
         environmentWithoutDigests.filter {
             !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
                 && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
-                && !$0.hasPrefix(OpenInput.variableName + "=")
+                && !$0.hasPrefix(PersistentStandardInput.variableName + "=")
         }
     }
 
@@ -91,7 +93,9 @@ extension WorkloadSpec {
     /// doesn't count.
     fileprivate func hasDifferentDirectories(than former: WorkloadSpec) -> Bool {
         mounts.contains { mount in
-            guard let files = mount.files, let before = former.mount(like: mount)?.files else { return false }
+            guard let files = mount.files, let before = former.mount(withSameTargetAs: mount)?.files else {
+                return false
+            }
             return files.digest != before.digest
         }
     }

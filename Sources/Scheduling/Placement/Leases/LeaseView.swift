@@ -31,7 +31,9 @@ package struct LeaseView: Sendable {
     ///   - term: the term according to the deployment order.
     ///   - living: the status of the lease on each responding host.
     ///   - off: the hosts that an operator has declared powered off.
-    package init(_ origin: LeaseOrigin, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>) {
+    package init(
+        _ origin: TakeoverLeaseIdentity, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
+    ) {
         let statuses = living.filter { $0.value.record.origin == origin }
         let records = statuses.values.map(\.record)
         voters = records.map(\.voters).max { $1.isNewer(than: $0) } ?? LeaseRecord(origin).voters

@@ -17,7 +17,7 @@ package struct RunRecord: Hashable, Sendable {
         package var isFinished: Bool { self != .open && self != .begun }
     }
 
-    /// The ID of the run; see `WorkloadSpec.runID`.
+    /// The ID of the run; see `WorkloadSpec.jobRunID`.
     package let run: UInt64
     /// A revision number that increases with each change of the record.
     let number: UInt64
@@ -62,8 +62,8 @@ extension [Slot: RunRecord] {
             let state: RunRecord.State =
                 switch try row.unsigned(4) {
                 case 0: .open
-                case 2: .exited(code: try row.bitPattern(5))
-                case 3: .killed(signal: try row.bitPattern(5))
+                case 2: .exited(code: try row.int32FromBitPattern(5))
+                case 3: .killed(signal: try row.int32FromBitPattern(5))
                 case 4: .expired
                 // Treat an unknown state from a later release as started, so that the job isn't run again.
                 default: .begun

@@ -87,7 +87,8 @@ extension Certificate {
     func covers(_ name: WorkloadName) -> Bool { contents.names.contains { $0.matches(name) } }
 
     /// Returns a record for the domain's store: `body` signed by `key`, with this certificate attached.
-    func signedRecord(_ body: [UInt8], context: SignedBytes.Context, signedBy key: SigningKeyPair) -> [UInt8]
+    func signedRecord(_ body: [UInt8], context: SignedBytes.SignatureContext, signedBy key: SigningKeyPair)
+        -> [UInt8]
     {
         let signed = SignedBytes(body: body, context: context, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(encoded)]).encoded()
@@ -98,11 +99,11 @@ extension OrderTrust {
     func isTrusted(by certificate: Certificate, at now: WallTime) -> Bool {
         certificate.trustDomain == bundle.trustDomain && now < certificate.notAfter
             && !certificate.revocableKeyIDs.contains(where: revoked.contains)
-            && bundle.root(of: certificate) != nil
+            && bundle.signingRoot(of: certificate) != nil
     }
 
     /// Returns a signed record's body and certificate, or nil unless it is signed by a key that the domain trusts.
-    func verifiedRecord(_ bytes: [UInt8], context: SignedBytes.Context, at now: WallTime)
+    func verifiedRecord(_ bytes: [UInt8], context: SignedBytes.SignatureContext, at now: WallTime)
         -> (body: [UInt8], certificate: Certificate)?
     {
         guard let certificate = PlacementOrder.certificate(of: bytes), isTrusted(by: certificate, at: now),

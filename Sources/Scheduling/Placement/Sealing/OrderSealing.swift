@@ -5,7 +5,7 @@
 //     [ outline with its signature, certificate, seal ]     the first two are empty if no operator key was available
 //
 //   The seal is the whole signed order, encrypted. A host that can decrypt it follows and stores that order, as if it had arrived
-//   in plain text. Other hosts follow the outline (`WorkloadSpec.outline`), a redacted spec that suffices to place the workload
+//   in plain text. Other hosts follow the outline (`WorkloadSpec.publicOutline`), a redacted spec that suffices to place the workload
 //   and open its ports.
 //
 //   So any reader can encrypt an order again for a host that has joined, or write it in plain text for a host of an earlier

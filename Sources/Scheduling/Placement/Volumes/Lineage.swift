@@ -120,14 +120,16 @@ extension VolumeMarker {
 
 extension Lineage {
     package var item: CBOR {
-        let holders = CBOR.members(history) { .array([$0.confirmed?.item ?? .null] + $0.offered.map(\.item)) }
+        let holders = CBOR.textKeyedMap(history) {
+            .array([$0.confirmed?.item ?? .null] + $0.offered.map(\.item))
+        }
         return .array([.unsigned(id), point.item, holders])
     }
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "lineage", atLeast: 3)
         try self.init(id: fields.unsigned(0), point: VolumePoint(fields.item(1)))
-        history = try fields.members(2, "history") { item in
+        history = try fields.textKeyedMap(2, "history") { item in
             guard let points = item.asArray, let first = points.first,
                 let offered = try? points.dropFirst().map(VolumePoint.init)
             else { return nil }
@@ -137,10 +139,10 @@ extension Lineage {
 }
 
 extension [String: Lineage] {
-    package var item: CBOR { .members(self) { $0.item } }
+    package var item: CBOR { .textKeyedMap(self) { $0.item } }
 
     /// Decodes the lineages in field `key`. The result is empty if the field is missing, as in messages of earlier releases.
     package init(_ fields: CBORFields, _ key: UInt64) throws(CBORError) {
-        self = fields.has(key) ? try fields.members(key, "lineages") { try? Lineage($0) } : [:]
+        self = fields.has(key) ? try fields.textKeyedMap(key, "lineages") { try? Lineage($0) } : [:]
     }
 }

@@ -136,9 +136,10 @@ extension VolumeRecord.BackupStatus {
             return "the \(isMade ? "restore test or cleanup" : "last attempt") failed; \(last)"
         }
         var schedule = settings.schedule
-        if !schedule.isSet { try? schedule.read("@daily") }
+        if !schedule.isSet { try? schedule.parseSetting("@daily") }
         guard let since = scheduleBaseTime(at: now),
-            let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
+            let due = time == 0
+                ? appliedAt : schedule.nextStartTime(after: since, zoneOffset: TimeZones.offset),
             due + Limits.backupDelayMaximum < now
         else { return nil }
         return "a backup was due at \(due.rfc3339); \(last)"

@@ -31,7 +31,7 @@ final class ConfigReloads {
     /// - Returns: false if the instance must be restarted, because the change requires that or the sidecar can't be reached.
     func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
         guard case .running(let process, _) = entry.phase, var wanted = spec.decodedConfiguration,
-            entry.spec.decodedConfiguration?.liveKeysChanged(in: wanted).isEmpty != true
+            entry.spec.decodedConfiguration?.changedReloadableKeys(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
         // A launcher that publishes a UDP port itself holds it for as long as it runs. Restart the instance, so that the gateway
@@ -42,7 +42,9 @@ final class ConfigReloads {
             return false
         }
         for key in ConfigurationKey.all where key.change != .live { key.copy(running, &wanted) }
-        guard reloads[entry.slot] != nil || !running.liveKeysChanged(in: wanted).isEmpty else { return true }
+        guard reloads[entry.slot] != nil || !running.changedReloadableKeys(in: wanted).isEmpty else {
+            return true
+        }
         remove(entry.slot)
         guard let socket = instances.post("/reload", wanted.encoded(), to: process) else { return false }
         reloads[entry.slot] = Reload(

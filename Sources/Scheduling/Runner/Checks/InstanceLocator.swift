@@ -17,11 +17,11 @@ final class InstanceLocator {
     func commandSocketPath(of process: pid_t) -> String? {
         if let path = found[process] { return path }
         // Workloads that root launches for other users are in per-user directories.
-        let others = FileBytes.names(in: paths.runtime + "/user").map {
+        let others = FileBytes.entryNames(inDirectory: paths.runtime + "/user").map {
             "\(paths.runtime)/user/\($0)/instances"
         }
         for directory in [paths.instancesDirectory] + (geteuid() == 0 ? others : []) {
-            for name in FileBytes.names(in: directory) {
+            for name in FileBytes.entryNames(inDirectory: directory) {
                 guard
                     let record = FileBytes.read(
                         "\(directory)/\(name)/launch", limit: 4096, followsLink: false),

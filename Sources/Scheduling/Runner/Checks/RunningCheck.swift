@@ -60,7 +60,7 @@ struct RunningCheck {
         let count = recv(connection, &buffer, buffer.count, 0)
         if count < 0, errno == EAGAIN || errno == EINTR { return nil }
         guard count > 0 else { return .notAsked("the launcher has exited") }
-        switch try? ProgramReport(canonical: Array(buffer[..<count])) {
+        switch try? ProgramExecResult(canonical: Array(buffer[..<count])) {
         case .ended(waitStatus: 0)?: return .well
         case .ended(let status)?:
             _ = readOutput()

@@ -79,6 +79,6 @@ struct ClientConnection {
 
     /// Whether the socket is writable, which means that the client has read most of what was sent.
     var isWritable: Bool {
-        Poll.events(of: Poll.Source(socket, events: POLLOUT)) != 0
+        Poll.pendingEvents(of: Poll.Source(socket, events: POLLOUT)) != 0
     }
 }

@@ -11,7 +11,8 @@ enum CompiledFile {
     /// Writes the compiled config. Errors are ignored, because mesh-launch falls back to `mesh config compile`.
     static func save(_ spec: WorkloadSpec, _ files: ManagedFiles) {
         let file = files.configurationPath(spec.workload)
-        for name in FileBytes.names(in: files.directory(spec.workload)) where name.hasPrefix("config.yaml.") {
+        for name in FileBytes.entryNames(inDirectory: files.directory(spec.workload))
+        where name.hasPrefix("config.yaml.") {
             unlink("\(files.directory(spec.workload))/\(name)")
         }
         guard spec.decodedConfiguration?.workload == spec.workload else {
@@ -21,8 +22,9 @@ enum CompiledFile {
             FileBytes.read(
                 files.paths.withCurrentDomain.trustBundleFile, limit: Limits.trustBundleBytesMaximum,
                 followsLink: false) ?? []
-        let kept = files.paths.compiledFile(spec.configuration, in: bundle)
+        let kept = files.paths.compiledConfigCachePath(content: spec.configuration, trustBundle: bundle)
         try? FileBytes.replace(
-            MeshPaths.compiledFile(kept, beside: file), with: spec.compiled, isDurable: false)
+            MeshPaths.compiledConfigPath(cachePath: kept, beside: file), with: spec.compiled, isDurable: false
+        )
     }
 }

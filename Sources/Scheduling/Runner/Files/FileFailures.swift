@@ -16,7 +16,7 @@ func withRunnerFailure(_ write: @autoclosure () throws(FileError) -> Void) throw
 
 /// Creates a directory that only this user can access, including missing parent directories.
 func makePrivateDirectory(_ path: String) throws(RunnerFailure) {
-    do { try Directory.make(path, parentMode: 0o755) } catch {
+    do { try Directory.createWithParents(path, parentMode: 0o755) } catch {
         throw RunnerFailure("cannot create directory \(error.path)", code: error.code)
     }
     guard Directory.isPrivate(path) else {

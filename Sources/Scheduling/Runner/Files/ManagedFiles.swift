@@ -33,7 +33,7 @@ struct ManagedFiles {
     func forInstance(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
 
     func directory(_ name: WorkloadName) -> String {
-        paths.managedDirectory(name) + (number == 0 ? "" : ".\(UInt64(number) + 1)")
+        paths.managedWorkloadDirectory(name) + (number == 0 ? "" : ".\(UInt64(number) + 1)")
     }
     func configurationPath(_ name: WorkloadName) -> String { directory(name) + "/config.yaml" }
     func launchRecordPath(_ name: WorkloadName) -> String { directory(name) + "/launch" }
@@ -53,18 +53,19 @@ struct ManagedFiles {
             .bytes(spec.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
         ])
         try withRunnerFailure(
-            FileBytes.update(directory(name) + "/wish", with: content.encoded(), isDurable: false))
+            FileBytes.updateIfChanged(directory(name) + "/wish", with: content.encoded(), isDurable: false))
         try saveConfiguration(spec)
     }
 
     func saveConfiguration(_ spec: WorkloadSpec) throws(RunnerFailure) {
         try withRunnerFailure(
-            FileBytes.update(configurationPath(spec.workload), with: spec.configuration, isDurable: false))
+            FileBytes.updateIfChanged(
+                configurationPath(spec.workload), with: spec.configuration, isDurable: false))
     }
 
     func remove(_ name: WorkloadName) {
         let directory = directory(name)
-        for file in FileBytes.names(in: directory) { unlink("\(directory)/\(file)") }
+        for file in FileBytes.entryNames(inDirectory: directory) { unlink("\(directory)/\(file)") }
         rmdir(directory)
         rmdir("\(paths.managedDirectory)/\(name.namespace)")
     }
@@ -100,8 +101,8 @@ struct ManagedFiles {
     /// Loads all stored instances. Unreadable ones are reported and left alone.
     func load(printError: (String) -> Void) -> [StoredInstance] {
         var found: [StoredInstance] = []
-        for namespace in FileBytes.names(in: paths.managedDirectory) {
-            for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
+        for namespace in FileBytes.entryNames(inDirectory: paths.managedDirectory) {
+            for name in FileBytes.entryNames(inDirectory: "\(paths.managedDirectory)/\(namespace)") {
                 let path = "\(paths.managedDirectory)/\(namespace)/\(name)/wish"
                 if var known = ManagedFiles.read(path) {
                     // A directory such as `web.2` holds instance 1, because the suffix counts from 1. Workload names contain no dots.

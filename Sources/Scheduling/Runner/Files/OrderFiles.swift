@@ -25,18 +25,22 @@ struct OrderFiles {
 
     func load() -> [(key: String, bytes: [UInt8])] {
         let directory = paths.ordersDirectory(scope)
-        return FileBytes.names(in: directory).filter { !$0.hasSuffix(FileBytes.draftSuffix) }.compactMap {
-            name in
-            FileBytes.read("\(directory)/\(name)", limit: Limits.runnerFrameBytesMaximum, followsLink: false)
+        return FileBytes.entryNames(inDirectory: directory).filter { !$0.hasSuffix(FileBytes.draftSuffix) }
+            .compactMap {
+                name in
+                FileBytes.read(
+                    "\(directory)/\(name)", limit: Limits.runnerFrameBytesMaximum, followsLink: false
+                )
                 .map {
                     (String(name.map { $0 == "+" ? "/" : $0 }), $0)
                 }
-        }
+            }
     }
 
     mutating func save(_ bytes: [UInt8], as key: String, isSynced: Bool = true) throws(RunnerFailure) {
         try makePrivateDirectory(paths.ordersDirectory(scope))
-        try withRunnerFailure(FileBytes.update(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
+        try withRunnerFailure(
+            FileBytes.updateIfChanged(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
         unsaved[key] = nil
     }
 
@@ -52,7 +56,7 @@ struct OrderFiles {
     mutating func remove(_ key: String) {
         unsaved[key] = nil
         if unlink(paths.orderFile(key, scope)) == 0 {
-            Durable.syncDirectoryEntry(paths.orderFile(key, scope))
+            DurableFileOperations.syncDirectoryEntry(paths.orderFile(key, scope))
         }
     }
 

@@ -47,7 +47,7 @@ final class RuntimeRecovery {
         guard let due = checkAt, due <= now else { return true }
         let paths: MeshPaths = launch.files.paths
         checkAt = nil
-        notice.removeAll()
+        notice.stopWatchingAll()
         notice.watch(paths.runnerDirectory, for: .deleted)
         if launch.holdsLock, access(paths.runnerSocket, F_OK) == 0 { return true }
         do throws(RunnerFailure) {

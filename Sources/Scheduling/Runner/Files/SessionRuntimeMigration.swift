@@ -30,7 +30,7 @@ enum SessionRuntimeMigration {
             symlink(lasting.nodeDirectory, session.nodeDirectory)
             _ = try? removeTree(former)
         }
-        for name in FileBytes.names(in: session.instancesDirectory) {
+        for name in FileBytes.entryNames(inDirectory: session.instancesDirectory) {
             symlink("\(session.instancesDirectory)/\(name)", "\(lasting.instancesDirectory)/\(name)")
         }
     }

@@ -28,7 +28,7 @@ struct VolumeUsageTimes {
         noted = noted.filter {
             FileFacts.changeTime(directory(of: $0.key)) != nil || volumes.contains($0.key)
         }
-        let bytes = CBOR.members(noted, as: CBOR.unsigned).encoded()
+        let bytes = CBOR.textKeyedMap(noted, as: CBOR.unsigned).encoded()
         // Errors such as a full disk are ignored, because the change time of the volume's directory gives nearly the same information.
         try? FileBytes.replace(paths.volumeUsesFile, with: bytes, isDurable: false)
     }
@@ -49,7 +49,7 @@ struct VolumeUsageTimes {
     /// Adds this host's named volumes, and its records of volumes and copies, to the facts for its host status.
     static func collectVolumeFacts(_ paths: MeshPaths, into facts: inout HostPlacer.LocalHostState) {
         func names(_ directory: String) -> [String] {
-            FileBytes.names(in: directory).filter { !$0.hasPrefix(".") }
+            FileBytes.entryNames(inDirectory: directory).filter { !$0.hasPrefix(".") }
         }
         let directory = paths.volumesDirectory
         let all = names(directory).flatMap { space in names("\(directory)/\(space)").map { "\(space)/\($0)" }
@@ -58,7 +58,7 @@ struct VolumeUsageTimes {
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
         if facts.details.machine == 0 { facts.details.machine = machineID(paths) }
-        facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsDirectory).filter {
+        facts.details.volumeRecords = FileBytes.entryNames(inDirectory: paths.volumeRecordsDirectory).filter {
             !$0.contains(".")
         }
         .compactMap { name in
@@ -66,7 +66,8 @@ struct VolumeUsageTimes {
                 .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }
         for volume in facts.volumes
-        where facts.details.record(of: volume) == nil && access(paths.frozenMarkerFile(of: volume), F_OK) == 0
+        where facts.details.record(of: volume) == nil
+            && access(paths.generatedVolumeMarkerFile(of: volume), F_OK) == 0
         {
             facts.volumes.remove(volume)
         }
@@ -74,9 +75,9 @@ struct VolumeUsageTimes {
 
     static func lineages(_ paths: MeshPaths) -> [String: LineageRecord] {
         var records: [String: LineageRecord] = [:]
-        for namespace in FileBytes.names(in: paths.lineageDirectory) {
+        for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
             // Skip temporary files, whose names begin with a dot.
-            for name in FileBytes.names(in: "\(paths.lineageDirectory)/\(namespace)")
+            for name in FileBytes.entryNames(inDirectory: "\(paths.lineageDirectory)/\(namespace)")
             where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = FileBytes.read(
                     "\(paths.lineageDirectory)/\(namespace)/\(name)"
@@ -89,7 +90,7 @@ struct VolumeUsageTimes {
 
     /// Returns the machine's random ID, generating it on the first call. Returns 0 if the ID can't be stored.
     private static func machineID(_ paths: MeshPaths) -> UInt64 {
-        if let known = FileBytes.text(paths.machineIDFile).flatMap({ UInt64($0) }) { return known }
+        if let known = FileBytes.readText(paths.machineIDFile).flatMap({ UInt64($0) }) { return known }
         let drawn = UInt64.random(in: 1 ... .max)
         return (try? FileBytes.replace(paths.machineIDFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
@@ -97,7 +98,7 @@ struct VolumeUsageTimes {
     /// Returns the directories that change when a volume is created, removed or refilled.
     static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
-        return FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [
+        return FileBytes.entryNames(inDirectory: directory).map { "\(directory)/\($0)" } + [
             directory, paths.projectsDirectory,
         ]
     }

@@ -31,7 +31,7 @@ final class HistoryFiles {
     init(_ paths: MeshPaths) {
         self.paths = paths
         var pages: [Int: [HistoryEntry]] = [:]
-        for number in FileBytes.names(in: paths.ownHistoryDirectory).compactMap({ Int($0) }) {
+        for number in FileBytes.entryNames(inDirectory: paths.ownHistoryDirectory).compactMap({ Int($0) }) {
             pages[number] =
                 HistoryFiles.read("\(paths.ownHistoryDirectory)/\(number)")
                 .flatMap(HistoryPage.init(canonical:))?.entries
@@ -110,7 +110,8 @@ final class HistoryFiles {
         let directory = "\(paths.otherHistoriesDirectory)/\(host)"
         guard HistoryFiles.read("\(directory)/\(number)") != bytes,
             access(directory, F_OK) == 0
-                || FileBytes.names(in: paths.otherHistoriesDirectory).count < Limits.historyHostsMaximum
+                || FileBytes.entryNames(inDirectory: paths.otherHistoriesDirectory).count
+                    < Limits.historyHostsMaximum
         else { return }
         _ = write(bytes, as: number, in: directory)
     }

@@ -222,7 +222,7 @@ final class HistoryRecorder {
             guard case .running(let process, _) = entry.phase, supervisor.begun[process] != nil,
                 let path = instances.path(MeshPaths.programsName, of: process),
                 let programs = FileBytes.read(path, limit: 1 << 16, followsLink: false).flatMap({
-                    ProgramStatus.read($0)
+                    ProgramStatus.decodeList($0)
                 })
             else { continue }
             for program in programs {

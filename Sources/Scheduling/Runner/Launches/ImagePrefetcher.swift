@@ -86,7 +86,7 @@ final class ImagePrefetcher {
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
         fetch.due =
             MonotonicTime.current()
-            + WorkloadSpec.RestartPolicy.restartDelay(after: UInt64(fetch.failures) + 3)
+            + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(fetch.failures) + 3)
         fetches[name] = fetch
     }
 
@@ -104,16 +104,16 @@ extension WorkloadSpec {
                 try? StoredImage(canonical: $0)
             }
         }
-        let named: StoredImage? = read(paths.imageFile(name))
+        let named: StoredImage? = read(paths.imageMetadataFile(name))
         guard let digest = images[name], named?.digest != digest else { return named }
-        return read(paths.imageFile(name, pinned: digest))
+        return read(paths.imageMetadataFile(name, pinned: digest))
     }
 
     /// The reason why this host's CPU architecture can't run one of the spec's images, or nil if it can run all.
     var platformMismatchReason: String? {
         let own: String = ImageArchitecture.own
         for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
-        where !origin.hasOtherImage(for: own) && !ImageArchitecture.canRun(origin.architecture) {
+        where !origin.hasVariant(forArchitecture: own) && !ImageArchitecture.canRun(origin.architecture) {
             let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
             let title: String = (try? ImageName(parsing: name))?.shortName ?? name
             return "the host is \(own), but \(title) is built for \(others.joined(separator: ", "))"
@@ -132,7 +132,9 @@ extension WorkloadSpec {
                 .volumes
             return writes
                 || (declared ?? []).contains { text in
-                    !settings.volumes.contains { $0.target == (try? ConfigurationGrammar.volumeTarget(text)) }
+                    !settings.volumes.contains {
+                        $0.target == (try? ConfigurationGrammar.parseMountTarget(text))
+                    }
                 }
         }
     }

@@ -31,14 +31,15 @@ struct Launch {
         let logged =
             (spec.keepsLog ? ["--log", "file"] : []) + (isPlaced ? ["--name", "\(name)"] : [])
             + (hasOthers ? ["--join"] : [])
-        let arguments = CStrings(
+        let arguments = CStringArray(
             [program, "--config", files.configurationPath(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
-        let range = spec.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
+        let range =
+            spec.hasPrivateAddresses ? [] : ["\(LaunchAddressRanges.variable)=\(LaunchAddressRanges.earlier)"]
         let merged: [String] = Launch.merged([
             range, environment, spec.inheritedEnvironment, spec.environment, [number],
         ])
-        let variables = CStrings(merged)
+        let variables = CStringArray(merged)
         defer {
             arguments.free()
             variables.free()
@@ -52,7 +53,9 @@ struct Launch {
         return child
     }
 
-    private func execute(_ spec: WorkloadSpec, _ output: Int32, _ arguments: CStrings, _ variables: CStrings)
+    private func execute(
+        _ spec: WorkloadSpec, _ output: Int32, _ arguments: CStringArray, _ variables: CStringArray
+    )
         -> Never
     {
         setsid()
@@ -93,7 +96,7 @@ struct Launch {
     /// the rest (`OrphanedLayerCleanup`).
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
-        let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"
+        let directory = "\(paths.managedImageChangesDirectory(name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
         // Rename the directory immediately, so that the workload's next instance starts without the changes.
@@ -124,7 +127,8 @@ struct Launch {
     private func execute(mesh words: [String], with variables: [String]) -> Never {
         let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
         ChildProcess.execute(
-            [String(mesh)] + words, environment: CStrings(Launch.merged([environment, variables])).pointers)
+            [String(mesh)] + words,
+            environment: CStringArray(Launch.merged([environment, variables])).pointers)
     }
 
     /// Writes the reason to stderr and exits with status 125. Called in the forked child before it has executed mesh-launch.

@@ -24,8 +24,8 @@ enum LaunchOutput {
     static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
         // Logs aren't tied to instance numbers, because each instance takes the first free log. So use the newest log that ends
         // with a line from mesh, which marks an exited instance.
-        let directory = files.paths.outputDirectory(name)
-        let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
+        let directory = files.paths.logDirectory(name)
+        let logs = FileBytes.entryNames(inDirectory: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"
         }
         let closed = logs.filter { trailingLines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }

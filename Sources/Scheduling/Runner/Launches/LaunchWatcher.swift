@@ -1,6 +1,6 @@
 // Watches launchers for their exit. A launcher may outlive its program while it delivers the program's last network traffic (draining).
 //
-// Such a launcher sends an `ExitNotice`. The runner then treats the instance as exited, so that its successor starts immediately.
+// Such a launcher sends an `ProgramExitNotice`. The runner then treats the instance as exited, so that its successor starts immediately.
 // If the whole workload is being stopped, the instance stays in the phase `ending`, so that `mesh stop` and the gateway's ports
 // wait for it.
 
@@ -36,7 +36,7 @@ final class LaunchWatcher {
     func makeExitNotice(for slot: Slot) -> [String] {
         let path: String = files.forInstance(slot.number).exitNoticePath(slot.workload)
         unlink(path)
-        return mkfifo(path, 0o600) == 0 ? ["\(ExitNotice.variableName)=\(path)"] : []
+        return mkfifo(path, 0o600) == 0 ? ["\(ProgramExitNotice.variableName)=\(path)"] : []
     }
 
     func watchLaunch(_ slot: Slot, process: pid_t, pidfd: Int32) {
@@ -78,10 +78,12 @@ final class LaunchWatcher {
         -> Slot?
     {
         guard let fifo = exitNotices[process]?.fifo else { return nil }
-        var bytes = [UInt8](repeating: 0, count: ExitNotice.bytesMaximum)
+        var bytes = [UInt8](repeating: 0, count: ProgramExitNotice.bytesMaximum)
         let count: Int = read(fifo, &bytes, bytes.count)
         closeExitNotice(of: process)
-        guard count > 0, let notice = try? ExitNotice(canonical: Array(bytes[..<count])) else { return nil }
+        guard count > 0, let notice = try? ProgramExitNotice(canonical: Array(bytes[..<count])) else {
+            return nil
+        }
         for (token, source) in poller.sources {
             guard case .launch(let slot, process, let pidfd) = source, let entry = supervisor.kept[slot]
             else {

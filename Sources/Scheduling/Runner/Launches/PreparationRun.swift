@@ -7,7 +7,7 @@ import Workloads
 
 struct PreparationRun {
     let preparation: PreLaunchSetup
-    let variables: CStrings
+    let variables: CStringArray
 
     /// Runs the preparation. Called in the forked process that then executes mesh-launch.
     func run() throws(RunnerFailure) {
@@ -79,7 +79,7 @@ struct PreparationRun {
     /// Returns whether a process has called exec, according to the kernel's PF_FORKNOEXEC flag. This distinguishes an image's own
     /// `init` from a fork of mesh's.
     static func hasExecuted(_ process: pid_t) -> Bool {
-        let fields: [Substring] = (FileBytes.text("/proc/\(process)/stat") ?? "").split(separator: " ")
+        let fields: [Substring] = (FileBytes.readText("/proc/\(process)/stat") ?? "").split(separator: " ")
         return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
 
@@ -126,7 +126,7 @@ struct PreparationRun {
     }
 
     private func run(
-        _ step: PreLaunchSetup.Step, _ account: (user: uid_t, group: gid_t)?
+        _ step: PreLaunchSetup.SetupCommand, _ account: (user: uid_t, group: gid_t)?
     ) throws(RunnerFailure) {
         let child: pid_t? = ChildProcess.fork {
             if let account, !step.isPrivileged {
@@ -135,7 +135,7 @@ struct PreparationRun {
                 else { return 126 }
             }
             ChildProcess.resetSignals()
-            _ = mesh_execute(step.words[0], CStrings(step.words).pointers, variables.pointers)
+            _ = mesh_execute(step.words[0], CStringArray(step.words).pointers, variables.pointers)
             return 127
         }
         guard let child else { throw RunnerFailure("cannot start \(step.words[0])", code: errno) }

@@ -66,7 +66,7 @@ extension Runner {
                 files.forInstance(slot.number).directory(name),
                 files.forInstance(other.number).directory(name)) == 0
         else { return false }
-        let changes = files.paths.managedChangesDirectory(name)
+        let changes = files.paths.managedImageChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
         supervisor.renumber(slot, to: other)
         launchWatcher.renumber(slot, to: other)
@@ -82,6 +82,6 @@ extension WorkloadSpec {
         return !placement.endsFirst && !placement.isExclusive && !schedule.isSet
             && decodedConfiguration.publish.isEmpty
             && decodedConfiguration.listen.isEmpty && decodedConfiguration.sockets.isEmpty
-            && placement.data == DataSettings()
+            && placement.data == VolumeDataSettings()
     }
 }

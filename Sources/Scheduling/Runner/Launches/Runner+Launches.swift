@@ -24,7 +24,7 @@ extension Runner {
                 continue
             }
             let placement = InstanceSupervisor.Placement(
-                .host, epoch: 1, version: known.spec.version(turn: 0))
+                .host, epoch: 1, version: known.spec.versionHash(restartCount: 0))
             try? files.forInstance(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
             adopt(known, by: placement)
         }
@@ -139,7 +139,8 @@ extension Runner {
         admission.enqueueExamination(of: supervisor.kept[name], .use)
         // The wait fails for a launcher started by a previous runner, because it isn't a child of this process.
         let status: Int32 =
-            launchWatcher.draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
+            launchWatcher.draining[process]?.waitStatus
+            ?? ChildProcess.wait(for: process, statusIfNoChild: -1)
         let isChild: Bool = status >= 0
         if !isChild || ProcessEnd(waitStatus: status, said: "") == .killed(signal: SIGKILL) {
             launchWatcher.noteKilledLauncher(of: name.workload, at: MonotonicTime.current())
@@ -218,7 +219,7 @@ extension Runner {
             guard name.question != .health || supervisor.lasting.contains(process),
                 let path = instances.commandSocketPath(of: process)
             else { throw RunnerFailure("the program has not started yet", fix: "") }
-            guard !FileBytes.isLocked(files.paths.pauseMarkerFile(of: process)) else {
+            guard !FileBytes.isLocked(files.paths.pauseMarkerFile(ofLauncher: process)) else {
                 throw RunnerFailure("the program is paused for a snapshot", fix: "")
             }
             checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)

@@ -21,12 +21,13 @@ final class StrandedChanges {
     func load(_ supervisor: InstanceSupervisor) {
         let top = paths.imageChangesDirectory + "/kept"
         var found: Set<Slot> = []
-        for namespace in FileBytes.names(in: top) {
-            for label in FileBytes.names(in: "\(top)/\(namespace)") {
+        for namespace in FileBytes.entryNames(inDirectory: top) {
+            for label in FileBytes.entryNames(inDirectory: "\(top)/\(namespace)") {
                 guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
-                let numbers = FileBytes.names(in: paths.managedChangesDirectory(name)).compactMap {
-                    UInt32($0)
-                }
+                let numbers = FileBytes.entryNames(inDirectory: paths.managedImageChangesDirectory(name))
+                    .compactMap {
+                        UInt32($0)
+                    }
                 found.formUnion(numbers.map { Slot(name, $0) })
             }
         }

@@ -112,11 +112,11 @@ extension InstanceSupervisor.Kept {
             return nil
         }
         guard end.isProgramResult, spec.job.retries != nil else {
-            return now + WorkloadSpec.RestartPolicy.restartDelay(after: UInt64(failures))
+            return now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(failures))
         }
         run.failures += 1
         // Limited retries use a longer backoff, because many jobs fail until another service is up.
-        return now + WorkloadSpec.RestartPolicy.restartDelay(after: UInt64(run.failures) + 3)
+        return now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(run.failures) + 3)
     }
 
     /// The state of the run for the domain's run record; nil if there is nothing to record.

@@ -33,7 +33,8 @@ package struct Timetable: Sendable {
         }
         guard entries[name]?.schedule != schedule else { return false }
         let last = last.map { $0 > now + Timetable.timeout ? now : $0 } ?? now
-        entries[name] = Entry(schedule: schedule, last: last, next: schedule.next(after: last, offset))
+        entries[name] = Entry(
+            schedule: schedule, last: last, next: schedule.nextStartTime(after: last, zoneOffset: offset))
         return true
     }
 
@@ -48,7 +49,7 @@ package struct Timetable: Sendable {
     ) {
         guard let entry = entries[name], entry.last < time, time <= now + Timetable.timeout else { return }
         entries[name]?.last = time
-        entries[name]?.next = entry.schedule.next(after: time, offset)
+        entries[name]?.next = entry.schedule.nextStartTime(after: time, zoneOffset: offset)
     }
 
     /// Returns the workloads that have become due since the last call.
@@ -63,7 +64,7 @@ package struct Timetable: Sendable {
             guard isBack || entry.next.map({ $0 <= now }) == true else { continue }
             if !isBack, entry.schedule.isDue(since: entry.last, at: now, offset) { due.append(name) }
             entries[name]?.last = now
-            entries[name]?.next = entry.schedule.next(after: now, offset)
+            entries[name]?.next = entry.schedule.nextStartTime(after: now, zoneOffset: offset)
         }
         return due.sorted()
     }

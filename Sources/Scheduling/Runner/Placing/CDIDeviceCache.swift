@@ -8,12 +8,12 @@ import Workloads
 final class CDIDeviceCache {
     /// The names, sizes and change times of the CDI files when `answers` was cached.
     private var files: [String] = []
-    private var answers: [String: DeviceEdits] = [:]
+    private var answers: [String: CDIContainerEdits] = [:]
 
     /// Returns why a device is unavailable on this host, or nil if it is available.
     func unavailabilityReason(to name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceDirectories.flatMap { directory in
-            FileBytes.names(in: directory).sorted().map { file -> String in
+            FileBytes.entryNames(inDirectory: directory).sorted().map { file -> String in
                 var status = stat()
                 stat("\(directory)/\(file)", &status)
                 return
@@ -31,10 +31,10 @@ final class CDIDeviceCache {
         }
     }
 
-    private static func queryDevice(_ name: String) -> DeviceEdits? {
+    private static func queryDevice(_ name: String) -> CDIContainerEdits? {
         guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/") else { return nil }
-        let words: [String] = [own[...slash] + "mesh", DeviceEdits.subcommand, name]
-        return ChildProcess(words, descriptors: [.null(0)]).output(upTo: .max)
-            .flatMap { DeviceEdits(canonical: $0.bytes) }
+        let words: [String] = [own[...slash] + "mesh", CDIContainerEdits.subcommand, name]
+        return ChildProcess(words, descriptors: [.null(0)]).runCapturingOutput(upTo: .max)
+            .flatMap { CDIContainerEdits(canonical: $0.bytes) }
     }
 }

@@ -32,8 +32,8 @@ struct EligibilityCheck {
         {
             return obstacle
         }
-        for path in spec.paths where spec.requiresExisting(path: path) {
-            if case .described? = try? Device(parsing: path) {
+        for path in spec.paths where spec.requiresHostPath(path) {
+            if case .described? = try? HostDevice(parsing: path) {
                 if let obstacle = devices.unavailabilityReason(to: path, paths) { return obstacle }
             } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
                 return "\(path) does not exist"
@@ -128,7 +128,7 @@ struct EligibilityCheck {
 
     private func ineligibilityReason(ofProjectFiles spec: WorkloadSpec) -> String? {
         spec.projectDirectories.first {
-            access(paths.projectTree($0.digest), F_OK) != 0 && !placing.hasOriginalDirectory($0)
+            access(paths.unpackedProjectDirectory($0.digest), F_OK) != 0 && !placing.hasOriginalDirectory($0)
         }
         .map { "the files of ./\($0.relativePath) have not reached the host yet" }
     }

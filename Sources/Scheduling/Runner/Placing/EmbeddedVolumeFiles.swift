@@ -41,8 +41,10 @@ final class EmbeddedVolumeFiles {
     /// names to regular files.
     func load(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
-        let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
-            FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isGeneratedFileName).map {
+        let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in
+            FileBytes.entryNames(inDirectory: "\(directory)/\(namespace)").filter(
+                GeneratedVolume.isGeneratedFileName
+            ).map {
                 "\(namespace)/\($0)"
             }
         }.filter { title in
@@ -90,7 +92,7 @@ final class EmbeddedVolumeFiles {
                     || isRoot && (status.st_uid, status.st_gid) != (file.user, file.group)
             else { return }
             if isRoot { lchown(path, file.user, file.group) }
-            if chmod(path, mode) == 0 { _ = Durable.sync(path) }
+            if chmod(path, mode) == 0 { _ = DurableFileOperations.sync(path) }
             return
         }
         var directory = paths.volumeDirectory("", of: workload.namespace)
@@ -98,7 +100,9 @@ final class EmbeddedVolumeFiles {
         // Use mode 0755, so that any user of an image may enter the volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
             directory += part + "/"
-            if mkdir(directory, 0o755) == 0 { Durable.syncDirectoryEntry(String(directory.dropLast())) }
+            if mkdir(directory, 0o755) == 0 {
+                DurableFileOperations.syncDirectoryEntry(String(directory.dropLast()))
+            }
             var status = stat()
             guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
                 throw RunnerFailure(

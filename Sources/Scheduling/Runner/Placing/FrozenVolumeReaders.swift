@@ -26,7 +26,7 @@ final class FrozenVolumeReaders {
                 volumes[entry.slot] = volume
                 guard placing.facts.volumes.remove(volume) != nil else { continue }
                 try? makePrivateDirectory(placing.paths.volumeRecordsDirectory)
-                try? FileBytes.replace(placing.paths.frozenMarkerFile(of: volume), with: [])
+                try? FileBytes.replace(placing.paths.generatedVolumeMarkerFile(of: volume), with: [])
             }
         }
     }

@@ -64,11 +64,14 @@ final class GatewayReconciler {
                     && placing.isMeantToRun($0.workload)
             }
         }.map(\.placement)
-        let wanted = GatewayPlan.configuration(
-            for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
+        let wanted = GatewayConfigBuilder.gatewayConfiguration(
+            for: standing.compactMap(\.spec) + ending.map(\.spec), sites: sites, current: current)
         guard wanted != current else { return }
         // Neither the update nor the removal needs a successful disk write, so both work on a full disk.
-        if let wanted { return own.createLocalOrder(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
+        if let wanted {
+            return own.createLocalOrder(
+                GatewayConfigBuilder.workloadSpec(forGateway: wanted), isStopped: false, at: now)
+        }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
         _ = try? own.accept(removal.encodedUnsigned(), at: now)
     }
@@ -80,11 +83,11 @@ final class GatewayReconciler {
         let isNew = self.seen.map { $0 != seen } ?? true
         guard isNew || nextCheckAt.map({ $0 <= now }) == true else { return }
         let tried =
-            entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
+            entry?.phase.process.flatMap { instances.path(GatewayPortStatus.fileName, of: $0) }
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
-            .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
+            .flatMap { try? CBOR(canonical: $0) }.map(GatewayPortStatus.decodeList) ?? []
         let ports = (entry?.spec.decodedConfiguration?.publish ?? []).map { line in
-            GatewayPort(line, result: tried.first { $0.line.sharesSocket(of: line) }?.result)
+            GatewayPortStatus(line, result: tried.first { $0.line.sharesSocket(with: line) }?.result)
         }
         if isNew {
             self.seen = seen

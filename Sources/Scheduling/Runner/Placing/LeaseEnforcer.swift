@@ -57,16 +57,17 @@ final class LeaseEnforcer {
             return []
         }
         let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
-        try withRunnerFailure(FileBytes.replace(path, with: LeaseFile.content(deadline), isDurable: false))
+        try withRunnerFailure(
+            FileBytes.replace(path, with: LeaseDeadlineFile.encodeDeadline(deadline), isDurable: false))
         leaseDeadlines[slot] = deadline
-        return ["\(LeaseFile.variableName)=\(path)"]
+        return ["\(LeaseDeadlineFile.variableName)=\(path)"]
     }
 
     /// Recreates the lease files after the runtime directory was cleaned, because no lease could be extended without them.
     func restoreLeaseFiles() {
         for (slot, deadline) in leaseDeadlines {
             try? FileBytes.replace(
-                paths.leaseFile(of: slot), with: LeaseFile.content(deadline), isDurable: false)
+                paths.leaseFile(of: slot), with: LeaseDeadlineFile.encodeDeadline(deadline), isDurable: false)
         }
     }
 
@@ -89,7 +90,7 @@ final class LeaseEnforcer {
         guard let needed = placing.leases.needed[name] else {
             // The lease is no longer needed: `takeover` was switched off, or the workload was removed and gets its usual time to stop.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
-                writeDeadline(slot, deadline: LeaseFile.never)
+                writeDeadline(slot, deadline: LeaseDeadlineFile.never)
             }
             return
         }
@@ -100,11 +101,11 @@ final class LeaseEnforcer {
         let successor = needed.compactMap { placing.works[$0]?.homeHost }.first { $0 != placing.host }
         // Kill the instance if another host has taken over, or if the deadline is so close that an extension might reach the
         // launcher too late.
-        if written <= now + LeaseFile.readingDuration || successor != nil {
+        if written <= now + LeaseDeadlineFile.readingDuration || successor != nil {
             restart(
                 slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
             kill(process, SIGKILL)
-        } else if written == LeaseFile.never {
+        } else if written == LeaseDeadlineFile.never {
             writeDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)
         } else if let deadline, deadline > written {
             writeDeadline(slot, deadline: deadline)
@@ -114,16 +115,18 @@ final class LeaseEnforcer {
     /// Returns the instance's lease deadline, if any. Falls back to the file, because a previous runner may have started the instance.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
-            ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
+            ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseDeadlineFile.bytes, followsLink: false)
             .flatMap(
-                LeaseFile.deadline)
+                LeaseDeadlineFile.decodeDeadline)
     }
 
     /// Rewrites the lease file in place, which works even on a full disk.
     private func writeDeadline(_ slot: Slot, deadline: MonotonicTime) {
         let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }
-        if pwrite(file, LeaseFile.content(deadline), LeaseFile.bytes, 0) == LeaseFile.bytes {
+        if pwrite(file, LeaseDeadlineFile.encodeDeadline(deadline), LeaseDeadlineFile.bytes, 0)
+            == LeaseDeadlineFile.bytes
+        {
             leaseDeadlines[slot] = deadline
         }
         close(file)

@@ -92,7 +92,8 @@ struct Leases {
     mutating func receive(_ fields: CBORFields) {
         guard fields[0] == Leases.tag else { return }
         for item in fields[1]?.asArray ?? [] {
-            guard let row = try? CBORFields(array: item), let name = try? row.workload(0), all[name] != nil,
+            guard let row = try? CBORFields(array: item), let name = try? row.workloadName(0),
+                all[name] != nil,
                 let message = try? LeaseMessage(row.item(2))
             else { continue }
             inbox.append((name, message))

@@ -57,7 +57,7 @@ extension PlacementContext {
         let names: [ImageName] = spec.imageNames
         let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
         let isForeign = { (name: ImageName) in
-            spec.imageOrigins[name.fullName]?.hasOtherImage(for: ImageArchitecture.own) == true
+            spec.imageOrigins[name.fullName]?.hasVariant(forArchitecture: ImageArchitecture.own) == true
         }
         if missing.contains(where: isForeign) {
             facts.details.needsRegistry.insert(spec.workload)
@@ -126,8 +126,8 @@ extension PlacementContext {
 
     /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
     /// the files captured by `mesh apply`.
-    func hasOriginalDirectory(_ files: ProjectDirectory) -> Bool {
-        files.host == host && !FileBytes.names(in: files.path).isEmpty
+    func hasOriginalDirectory(_ files: ArchivedProjectDirectory) -> Bool {
+        files.host == host && !FileBytes.entryNames(inDirectory: files.path).isEmpty
     }
 
     func refreshLiveFiles(of spec: WorkloadSpec) {
@@ -141,8 +141,8 @@ extension PlacementContext {
     /// Returns the namespaces whose most recently applied project files are on this host.
     func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
         Set(
-            AppliedSource.latest(of: specs).filter {
-                access(paths.projectArchive($0.value.digest), F_OK) == 0
+            AppliedFilesArchive.latestByNamespace(in: specs).filter {
+                access(paths.projectArchivePath($0.value.digest), F_OK) == 0
             }.keys)
     }
 }

@@ -240,7 +240,7 @@ extension PlacementContext {
         isOutdated = true
         switch order.subject {
         case .run(let spec, let isStopped, let turn):
-            if !spec.isOutline { trackRun(spec.runID(turn: turn), of: spec.workload) }
+            if !spec.isOutline { trackRun(spec.jobRunID(turn: turn), of: spec.workload) }
             refreshLiveFiles(of: spec)
             facts.restartsInPlace.remove(spec.workload)
             if order.restartsInPlace { facts.restartsInPlace.insert(spec.workload) }

@@ -75,7 +75,8 @@ final class PlacementContext {
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
         self.init(
-            .host, PlacementContext.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
+            .host, PlacementContext.issuer(paths)?.host ?? WorkloadName.dnsLabel(fromHostName: machine), [],
+            paths, log)
     }
 
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {

@@ -275,7 +275,7 @@ extension Runner {
 extension InstanceSupervisor.Kept {
     /// Returns whether the instance runs with the order's restart counter `turn`, which means that no restart has been requested since.
     fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
-        spec.version(turn: turn) == placement.version
+        spec.versionHash(restartCount: turn) == placement.version
     }
 }
 

@@ -28,7 +28,7 @@ struct StoreClockSkewDetector {
 
     init(_ paths: MeshPaths) {
         path = paths.state + "/store-clock"
-        latest = FileBytes.text(path).flatMap { Int64($0) } ?? 0
+        latest = FileBytes.readText(path).flatMap { Int64($0) } ?? 0
     }
 
     func isAhead(of now: WallTime) -> Bool { latest - now.seconds > StoreClockSkewDetector.leadSeconds }

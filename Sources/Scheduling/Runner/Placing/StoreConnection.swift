@@ -65,7 +65,7 @@ final class StoreConnection {
     func prepareStoreStart() throws(RunnerFailure) {
         if storeClock.startsEmpty {
             let directory: String = paths.stateDataDirectory(WorkloadName.domainStore)
-            for name in FileBytes.names(in: directory) {
+            for name in FileBytes.entryNames(inDirectory: directory) {
                 do { _ = try removeTree("\(directory)/\(name)") } catch {
                     throw RunnerFailure("\(error)", fix: "remove \(directory)")
                 }

@@ -37,7 +37,7 @@ struct StoreRelay {
 
     static func run(_ socket: String) -> Int32 {
         guard var relay = StoreRelay(socket) else { return 1 }
-        Confinement.log(Confinement.enterAsParser())
+        Confinement.logFailures(Confinement.confineParserProcess())
         return relay.runEventLoop()
     }
 
@@ -166,7 +166,8 @@ struct StoreRelay {
 enum ServiceCall {
     /// Connects to a service by name over TCP. Returns the socket, or -1 with errno set.
     static func connect(_ name: String, port: UInt16) -> Int32 {
-        guard let address = try? ResolvedAddress.all(of: name, port: port, family: AF_INET).first else {
+        guard let address = try? ResolvedAddress.resolveAll(of: name, port: port, family: AF_INET).first
+        else {
             errno = EHOSTUNREACH
             return -1
         }

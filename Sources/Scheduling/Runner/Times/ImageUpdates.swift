@@ -77,7 +77,7 @@ final class ImageUpdates {
         running = nil
         for name in names {
             let failure = FileBytes.read(
-                paths.updateFailureFile(name), limit: 4_096, followsLink: false)
+                paths.imageUpdateFailureFile(name), limit: 4_096, followsLink: false)
             publishResult(
                 failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, updating: name,
                 placing)

@@ -79,7 +79,7 @@ extension WorkloadSpec {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
         let zone = inheritedEnvironment.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
-        times.zone = zone.flatMap { try? ConfigurationGrammar.timeZone($0) }
+        times.zone = zone.flatMap { try? ConfigurationGrammar.validateTimeZoneName($0) }
         return times
     }
 }

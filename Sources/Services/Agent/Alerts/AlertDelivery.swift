@@ -75,7 +75,8 @@ package enum AlertDelivery {
     }
 
     private static func isReachable(_ receiver: AlertReceiver) -> Bool {
-        guard let (host, port) = receiver.endpoint, let found = try? ResolvedAddress.all(of: host, port: port)
+        guard let (host, port) = receiver.endpoint,
+            let found = try? ResolvedAddress.resolveAll(of: host, port: port)
         else { return false }
         return found.contains { address in
             let socket = Socket.connected(to: address, isBlocking: true) {

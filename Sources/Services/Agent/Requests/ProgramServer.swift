@@ -123,7 +123,7 @@ final class ProgramServer {
         if terminal != nil { _ = ioctl(streams[0], UInt(TIOCSCTTY), 0) }
         for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
         for variable in variables { if let text = copy(variable) { putenv(text) } }
-        let arguments = CStrings(copies: words.map(copy))
+        let arguments = CStringArray(copies: words.map(copy))
         execv(arguments.pointers[0]!, arguments.pointers)
         _exit(ExecSession.ownFailure)
     }

@@ -211,7 +211,7 @@ final class VolumeRequests {
                 throw CommandError(failure, fix: "\(member.spec.workload) needs this device")
             }
             if let path = member.spec.paths.first(where: {
-                $0.hasPrefix("/") && member.spec.requiresExisting(path: $0) && FileStatus($0) == nil
+                $0.hasPrefix("/") && member.spec.requiresHostPath($0) && FileStatus($0) == nil
             }) {
                 throw CommandError(
                     "\(path) does not exist, but \(member.spec.workload) mounts it",
@@ -318,7 +318,7 @@ final class VolumeRequests {
     func edit(_ volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
         let managed = ManagedVolume(volume, in: paths)
         guard link.peer.mayOperate([workload]), workload.hasPrefix(managed.namespace + "/"),
-            (try? ConfigurationGrammar.volumeName(managed.name)) != nil
+            (try? ConfigurationGrammar.parseVolumeName(managed.name)) != nil
         else {
             throw CommandError(
                 "\(link.peer.host) has no operator key for \(workload)",

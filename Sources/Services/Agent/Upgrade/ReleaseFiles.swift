@@ -54,7 +54,7 @@ package enum ReleaseFile: String, CaseIterable {
     }
 
     func commit(in directory: String) throws(CommandError) {
-        guard Durable.rename(temporaryPath(in: directory), to: path(in: directory)) else {
+        guard DurableFileOperations.rename(temporaryPath(in: directory), to: path(in: directory)) else {
             throw writeError(in: directory)
         }
     }
@@ -74,7 +74,7 @@ package enum ReleaseFile: String, CaseIterable {
     }
 
     static func removeAll(in directory: String) {
-        for name in FileBytes.names(in: directory) { unlink(directory + "/" + name) }
+        for name in FileBytes.entryNames(inDirectory: directory) { unlink(directory + "/" + name) }
     }
 
     private func temporaryPath(in directory: String) -> String { "\(directory)/.\(rawValue).new" }

@@ -19,9 +19,9 @@ package struct StoredRecords {
     /// - Parameter root: a directory with one subdirectory per namespace.
     package static func all(under root: String) -> [StoredRecords] {
         var files: [(modified: Int, file: StoredRecords)] = []
-        for namespace in FileBytes.names(in: root) {
-            for name in FileBytes.names(in: "\(root)/\(namespace)") {
-                for entry in FileBytes.names(in: "\(root)/\(namespace)/\(name)") {
+        for namespace in FileBytes.entryNames(inDirectory: root) {
+            for name in FileBytes.entryNames(inDirectory: "\(root)/\(namespace)") {
+                for entry in FileBytes.entryNames(inDirectory: "\(root)/\(namespace)/\(name)") {
                     // A rotated file is `INSTANCE.jsonl.1` and so on.
                     guard let dot = entry.firstIndex(of: "."), entry[dot...].hasPrefix(".jsonl") else {
                         continue
@@ -43,7 +43,7 @@ package struct StoredRecords {
     package var isRotated: Bool { !path.hasSuffix(".jsonl") }
 
     package func matchesName(_ text: String) -> Bool {
-        let name = MeshNames.replacingUnderscores(InstanceName(text).workload)
+        let name = MeshDNSNames.replacingUnderscores(InstanceName(text).workload)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && instance.hasPrefix(name.lowercased()))
     }

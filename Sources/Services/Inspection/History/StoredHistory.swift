@@ -35,7 +35,9 @@ package struct StoredHistory {
         }
         let own = ImageHost.name(paths)
         read(paths.ownHistoryDirectory, of: own, nil)
-        let hosts = isWhole ? FileBytes.names(in: paths.otherHistoriesDirectory).filter { $0 != own } : []
+        let hosts =
+            isWhole
+            ? FileBytes.entryNames(inDirectory: paths.otherHistoriesDirectory).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.loadOrCreate(paths)
         for host in hosts {
             read("\(paths.otherHistoriesDirectory)/\(host)", of: host, key.map { SealKey(of: $0.key) })
@@ -46,7 +48,7 @@ package struct StoredHistory {
     private mutating func read(_ directory: String, of host: String, _ reader: SealKey?) {
         // Remove duplicates, because an entry that has moved to another page may briefly be in both.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
-        for name in FileBytes.names(in: directory) where Int(name) != nil {
+        for name in FileBytes.entryNames(inDirectory: directory) where Int(name) != nil {
             let bytes = FileBytes.read("\(directory)/\(name)", limit: Limits.sharedPageBytesMaximum)
             guard var page = bytes.flatMap(HistoryPage.init(canonical:)) else {
                 damaged.append("\(directory)/\(name)")
@@ -65,14 +67,14 @@ package struct StoredHistory {
 extension ImageHost {
     /// Returns this host's name in its domain, or else the machine's name.
     package static func name(_ paths: MeshPaths) -> String {
-        ownName(paths) ?? WorkloadName.hostLabel(HostUsage.machineName)
+        ownName(paths) ?? WorkloadName.dnsLabel(fromHostName: HostUsage.machineName)
     }
 }
 
 extension StoredHistory.Event {
     /// Returns whether `text` matches the event's workload, as a name, `NAMESPACE/NAME`, `NAMESPACE/*` or a namespace.
     package func isAbout(_ text: String) -> Bool {
-        let name = MeshNames.replacingUnderscores(text)
+        let name = MeshDNSNames.replacingUnderscores(text)
         let space = name.hasSuffix("/*") ? String(name.dropLast(2)) : name
         return !entry.name.isEmpty
             && (entry.name == name || entry.name.hasSuffix("/" + name) || entry.name.hasPrefix(space + "/"))

@@ -66,8 +66,8 @@ package final class HostLogs {
     /// lines needn't be skipped. The launcher records that time before its program starts.
     private func containerCreationTime(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
-        let changes: String = paths.managedChangesDirectory(name)
-        let times: [Int64] = FileBytes.names(in: changes).compactMap { number in
+        let changes: String = paths.managedImageChangesDirectory(name)
+        let times: [Int64] = FileBytes.entryNames(inDirectory: changes).compactMap { number in
             var status = stat()
             guard stat("\(changes)/\(number)/base", &status) == 0 else { return nil }
             return Int64(status.st_mtim.tv_sec) * 1_000 + Int64(status.st_mtim.tv_nsec) / 1_000_000

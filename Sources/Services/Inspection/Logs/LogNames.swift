@@ -28,7 +28,7 @@ struct LogNames {
         }
         for text in names {
             let instance = InstanceName(text)
-            let name = MeshNames.replacingUnderscores(instance.workload)
+            let name = MeshDNSNames.replacingUnderscores(instance.workload)
             let number = instance.number.map { ".\(UInt64($0) + 1)" } ?? ""
             func called(_ among: Set<String>) -> [String] {
                 among.filter { $0 == name || $0.hasSuffix("/" + name) }.sorted()

@@ -21,13 +21,15 @@ package struct OutputDirectory {
     package static func all(in paths: MeshPaths) -> [OutputDirectory] {
         var states = [paths.state]
         if geteuid() == 0 {
-            states += FileBytes.names(in: paths.state + "/user").map { "\(paths.state)/user/\($0)" }
+            states += FileBytes.entryNames(inDirectory: paths.state + "/user").map {
+                "\(paths.state)/user/\($0)"
+            }
         }
         return states.flatMap { state -> [OutputDirectory] in
             let root = state + "/logs"
-            return FileBytes.names(in: root).flatMap { namespace in
-                FileBytes.names(in: "\(root)/\(namespace)").flatMap { name in
-                    FileBytes.names(in: "\(root)/\(namespace)/\(name)").map { number in
+            return FileBytes.entryNames(inDirectory: root).flatMap { namespace in
+                FileBytes.entryNames(inDirectory: "\(root)/\(namespace)").flatMap { name in
+                    FileBytes.entryNames(inDirectory: "\(root)/\(namespace)/\(name)").map { number in
                         OutputDirectory(
                             path: "\(root)/\(namespace)/\(name)/\(number)", workload: "\(namespace)/\(name)")
                     }

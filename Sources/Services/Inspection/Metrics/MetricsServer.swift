@@ -16,11 +16,11 @@ package struct MetricsServer {
         let host: String
         let port: UInt16
         do throws(ConfigurationError) {
-            (host, port) = try ConfigurationGrammar.hostAndPort(address, fix: fix)
+            (host, port) = try ConfigurationGrammar.parseHostAndPort(address, fix: fix)
         } catch {
             throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
-        guard let found = try? ResolvedAddress.all(of: host, port: port, isNumeric: true).first else {
+        guard let found = try? ResolvedAddress.resolveAll(of: host, port: port, isNumeric: true).first else {
             throw CommandError("\"\(host)\" is not a valid IP address", fix: fix, exitCode: 64)
         }
         let socket = Socket.listening(at: found, backlog: 16, isBlocking: false) {

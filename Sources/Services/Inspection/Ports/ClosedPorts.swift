@@ -73,7 +73,7 @@ package enum ClosedPorts {
     package static func answer(_ query: HostQuery, from host: String, _ paths: MeshPaths) -> JSON {
         func ports(_ key: String) -> [Published] {
             query.details[key].list.prefix(portsMaximum).compactMap { item in
-                guard let text = item.text, let line = try? Publication(parsing: text) else { return nil }
+                guard let text = item.text, let line = try? PortPublication(parsing: text) else { return nil }
                 return Published(port: line.port, address: line.address, workload: "")
             }
         }
@@ -176,7 +176,7 @@ package enum ClosedPorts {
     }
 
     private static func spelling(of port: Published) -> String {
-        Publication(address: port.address, port: port.port, target: port.port.port).spelling
+        PortPublication(address: port.address, port: port.port, target: port.port.port).spelling
     }
 
     // MARK: Findings

@@ -23,7 +23,7 @@ struct HostFirewall {
     init() {
         let isRoot: Bool = geteuid() == 0
         // Run `iptables-legacy-save` only if legacy tables already exist, because it would otherwise load its kernel modules.
-        let hasLegacy: Bool = FileBytes.text("/proc/net/ip_tables_names")?.isEmpty == false
+        let hasLegacy: Bool = FileBytes.readText("/proc/net/ip_tables_names")?.isEmpty == false
         let programs: [String] = !isRoot ? [] : ["iptables"] + (hasLegacy ? ["iptables-legacy"] : [])
         iptables = programs.compactMap { program in
             HostFirewall.output(of: program + "-save").map { (program, String(decoding: $0, as: UTF8.self)) }
@@ -87,7 +87,7 @@ struct HostFirewall {
     // MARK: Host inspection
 
     private static var hasUFW: Bool {
-        FileBytes.text("/etc/ufw/ufw.conf")?.split(separator: "\n").contains("ENABLED=yes") == true
+        FileBytes.readText("/etc/ufw/ufw.conf")?.split(separator: "\n").contains("ENABLED=yes") == true
     }
 
     private static func isServiceActive(_ service: String) -> Bool {
@@ -107,7 +107,7 @@ struct HostFirewall {
     }
 
     private static func defaultDevice() -> String? {
-        let routes: [[Substring]] = (FileBytes.text("/proc/net/route") ?? "").split(separator: "\n").map {
+        let routes: [[Substring]] = (FileBytes.readText("/proc/net/route") ?? "").split(separator: "\n").map {
             $0.split(whereSeparator: \.isWhitespace)
         }
         return routes.first { $0.count > 7 && $0[1] == "00000000" && $0[7] == "00000000" }.map {

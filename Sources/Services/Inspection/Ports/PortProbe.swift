@@ -49,7 +49,8 @@ enum PortProbe {
                 answered.insert(group)
             }
             waiting.removeAll { group, socket in
-                guard answered.contains(group) || isLate || Poll.events(of: .output(socket)) != 0 else {
+                guard answered.contains(group) || isLate || Poll.pendingEvents(of: .output(socket)) != 0
+                else {
                     return false
                 }
                 close(socket)

@@ -75,8 +75,8 @@ private struct ListedProcess {
     let user: String
 
     static func all() -> [ListedProcess] {
-        FileBytes.names(in: "/proc").compactMap { Int32($0) }.compactMap { id in
-            let lines: [Substring] = (FileBytes.text("/proc/\(id)/status") ?? "").split(separator: "\n")
+        FileBytes.entryNames(inDirectory: "/proc").compactMap { Int32($0) }.compactMap { id in
+            let lines: [Substring] = (FileBytes.readText("/proc/\(id)/status") ?? "").split(separator: "\n")
             func field(_ name: String) -> String? {
                 lines.first { $0.hasPrefix(name) }?.split(separator: "\t").dropFirst().first.map(String.init)
             }

@@ -13,12 +13,12 @@ package struct EgressProblem {
     /// Returns the egress problems that `configurations` have on this host.
     package static func all(in configurations: [WorkloadConfiguration]) -> [EgressProblem] {
         let routes = HostRoutes(
-            routes: FileBytes.text("/proc/net/route") ?? "",
-            ipv6Addresses: FileBytes.text("/proc/net/if_inet6") ?? "")
+            routes: FileBytes.readText("/proc/net/route") ?? "",
+            ipv6Addresses: FileBytes.readText("/proc/net/if_inet6") ?? "")
         var affected: [ConfigurationError: Set<String>] = [:]
         for configuration in configurations {
             var errors: [ConfigurationError] = configuration.egressWarnings.map(\.error)
-            if let error = routes.warning(for: configuration.egress) { errors.append(error) }
+            if let error = routes.missingRouteWarning(for: configuration.egress) { errors.append(error) }
             for error in errors { affected[error, default: []].insert(configuration.workload.description) }
         }
         return affected.map { EgressProblem(workloads: $0.value.sorted(), error: $0.key) }

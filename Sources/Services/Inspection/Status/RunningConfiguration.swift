@@ -33,11 +33,11 @@ extension WorkloadConfiguration {
                 let requests = try? entry["requests"].list.map({ try RequestRule(parsing: $0.text ?? "") }),
                 let from = try? IdentityPattern(parsing: text, namespace: namespace, trustDomain: nil)
             else { return nil }
-            accepts.append(Accept(from: from, ports: ports.compactMap { $0 }, requests: requests))
+            accepts.append(AcceptRule(from: from, ports: ports.compactMap { $0 }, requests: requests))
         }
         for entry in json["calls"].list {
             guard let text = entry.text,
-                let call = try? Call(parsing: text, namespace: namespace, trustDomain: nil)
+                let call = try? CallRule(parsing: text, namespace: namespace, trustDomain: nil)
             else { return nil }
             calls.append(call)
         }
@@ -51,7 +51,7 @@ extension WorkloadConfiguration {
         }
         command = json["command"].list.compactMap(\.text)
         for entry in json["publish"].list {
-            guard let line = entry.text.flatMap({ try? Publication(parsing: $0) }) else { return nil }
+            guard let line = entry.text.flatMap({ try? PortPublication(parsing: $0) }) else { return nil }
             publish.append(line)
         }
         for entry in json["egress"].list {

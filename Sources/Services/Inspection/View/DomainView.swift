@@ -78,7 +78,7 @@ package struct DomainView {
 
     /// Returns the shared workloads that match `NAME` or `NAMESPACE/NAME`, ignoring an instance number in `text`.
     package func workloads(called text: String) -> [WorkloadName] {
-        let name = MeshNames.replacingUnderscores(InstanceName(text).workload)
+        let name = MeshDNSNames.replacingUnderscores(InstanceName(text).workload)
         return shared.filter { $0.description == name || $0.name == name }.sorted()
     }
 

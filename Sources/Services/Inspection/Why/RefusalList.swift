@@ -47,7 +47,7 @@ package struct RefusalList {
 
     /// Adds the refused calls to `callee` from the last `bytes` bytes of a caller's records file.
     mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
-        let name = MeshNames.replacingUnderscores(callee)
+        let name = MeshDNSNames.replacingUnderscores(callee)
         for flow in file.tail(bytes: bytes) {
             guard
                 let called = ReportedRefusal(workload: file.workload, record: flow, time: "").workloadName(

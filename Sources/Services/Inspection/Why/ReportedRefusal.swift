@@ -40,7 +40,7 @@ package struct ReportedRefusal {
         if let tried = record.json["tried"].text { return tried }
         guard let callee = workloadName("dst") else { return record.json["dst"]["addr"].text ?? "?" }
         let own = workload.split(separator: "/").first.map(String.init) ?? ""
-        return MeshNames.dnsName(callee, namespace: own) + ":\(record.json["port"].integer ?? 0)"
+        return MeshDNSNames.dnsName(callee, namespace: own) + ":\(record.json["port"].integer ?? 0)"
     }
 
     package var rule: String {

@@ -23,7 +23,8 @@ package struct CertificateOrder {
     private static let timeoutMilliseconds = 900_000
 
     package init?(_ name: String, in plan: SitePlan) {
-        guard let site = plan.byName[name]?.first?.site, case .acme(let directory) = site.issuer(of: name)
+        guard let site = plan.byName[name]?.first?.site,
+            case .acme(let directory) = site.certificateSource(forName: name)
         else { return nil }
         self.name = name
         self.site = site
@@ -138,7 +139,7 @@ package struct CertificateOrder {
             throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }
         var record = SiteRecord(.certificate, name)
-        let files = FileBytes.names(in: scratch.path + "/certificates")
+        let files = FileBytes.entryNames(inDirectory: scratch.path + "/certificates")
         let stem = "certificates/" + (files.first { $0.hasSuffix(".key") }?.dropLast(4) ?? "")
         (record.certificate, record.key) = (try scratch.read(stem + ".crt"), try scratch.read(stem + ".key"))
         record.source = directory

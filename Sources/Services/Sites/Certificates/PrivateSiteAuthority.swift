@@ -59,7 +59,7 @@ package enum PrivateSiteAuthority {
             found.append(try certificate(for: part, by: root, paths))
             try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].cbor.encoded())
         }
-        for file in FileBytes.names(in: directory) where !files.contains(file) {
+        for file in FileBytes.entryNames(inDirectory: directory) where !files.contains(file) {
             unlink("\(directory)/\(file)")
         }
         return found

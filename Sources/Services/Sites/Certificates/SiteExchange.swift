@@ -121,7 +121,7 @@ package struct SiteExchange {
 extension SiteExchange.Message {
     func encoded() -> [UInt8] {
         CBOR.array([
-            .members(ranks, as: CBOR.unsigned), .array(records.map(\.cbor)),
+            .textKeyedMap(ranks, as: CBOR.unsigned), .array(records.map(\.cbor)),
             .text(awaited),
             .bool(hasLego), .text(problem),
         ]).encoded()

@@ -55,7 +55,7 @@ package final class SiteStore {
     func reload() {
         let known = files
         files = [:]
-        for name in FileBytes.names(in: directory) where name.hasSuffix(".record") {
+        for name in FileBytes.entryNames(inDirectory: directory) where name.hasSuffix(".record") {
             let stamp = SiteStore.changeStamp("\(directory)/\(name)")
             files[name] = known[name].flatMap { $0.stamp == stamp ? $0 : nil } ?? (stamp, read(name))
         }

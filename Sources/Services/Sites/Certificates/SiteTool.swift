@@ -53,7 +53,7 @@ package final class ScratchDirectory {
 
     /// Removes the scratch directories that haven't changed for an hour, which killed processes have left behind.
     static func removeAbandoned(_ paths: MeshPaths) {
-        for name in FileBytes.names(in: parent(paths)) {
+        for name in FileBytes.entryNames(inDirectory: parent(paths)) {
             let path = "\(parent(paths))/\(name)"
             if FileStatus(path)?.modified ?? 0 < WallTime.currentSeconds() - 3_600 {
                 _ = try? removeTree(path)

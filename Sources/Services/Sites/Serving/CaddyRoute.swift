@@ -65,7 +65,9 @@ struct CaddyRoute {
 
     /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. A version rollout then loses no
     /// requests, because rollouts never drop new connections.
-    private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil, versions: [String] = [])
+    private func proxy(
+        to call: WorkloadConfiguration.CallRule, keepsAlive: Bool? = nil, versions: [String] = []
+    )
         -> JSON
     {
         let keepAlive = JSON.object([

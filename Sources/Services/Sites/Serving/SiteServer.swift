@@ -125,7 +125,7 @@ struct SiteServer {
         let other = "set other ports for the site: {http: 8080, https: 8443}"
         return ConfigurationError(
             "\(what): \(errorText(code))",
-            fix: PortFailure(code) == .privileged
+            fix: PortBindFailure(code) == .privileged
                 ? "allow it with sudo sysctl net.ipv4.ip_unprivileged_port_start=80, or \(other)"
                 : "stop the program using the port (ss -lnp sport = :\(port.port); Debian's own Caddy: "
                     + "systemctl disable --now caddy), or \(other)"
@@ -151,7 +151,7 @@ struct SiteServer {
         // Use the server directory as the working directory, because the user `caddy` can't traverse its parents.
         (configuration.sockets, configuration.image.directory) = ([directory], directory)
         configuration.publish = ports.map {
-            Publication(
+            PortPublication(
                 port: $0,
                 target: $0.protocol == .tcp
                     ? $0.port : caddyConfiguration.datagramPort(for: $0.port))

@@ -40,11 +40,12 @@ package struct ContainerLayerData: Equatable {
     }
 
     private static func all(of name: WorkloadName, _ paths: MeshPaths) -> [ContainerLayerData] {
-        let changes: String = paths.managedChangesDirectory(name)
-        let found: [(directory: String, bytes: Int)] = FileBytes.names(in: changes).sorted().flatMap {
-            number in
-            layers(in: "\(changes)/\(number)").flatMap { dataDirectories(in: $0.directory) }
-        }
+        let changes: String = paths.managedImageChangesDirectory(name)
+        let found: [(directory: String, bytes: Int)] = FileBytes.entryNames(inDirectory: changes).sorted()
+            .flatMap {
+                number in
+                layers(in: "\(changes)/\(number)").flatMap { dataDirectories(in: $0.directory) }
+            }
         return Dictionary(found, uniquingKeysWith: +).sorted { $0.key < $1.key }.map {
             ContainerLayerData(workload: name.description, directory: $0.key, bytes: $0.value)
         }
@@ -113,7 +114,10 @@ package struct ContainerLayerData: Equatable {
 
     /// Returns the writable layer directory of each of an instance's programs. The first entry has an empty program name.
     static func layers(in changes: String) -> [(program: String, directory: String)] {
-        [("", changes)] + FileBytes.names(in: changes + "/programs").map { ($0, "\(changes)/programs/\($0)") }
+        [("", changes)]
+            + FileBytes.entryNames(inDirectory: changes + "/programs").map {
+                ($0, "\(changes)/programs/\($0)")
+            }
     }
 
     /// Returns the directories in a writable layer that appear to hold data. Scans in the user namespace, because the files may

@@ -36,7 +36,7 @@ extension DataDiscardRequest {
         let areOwn: Bool = volumes.allSatisfy { title in
             let parts: [String] = title.split(separator: "/", maxSplits: 1).map(String.init)
             return parts.count == 2 && title == parts.joined(separator: "/") && namespaces.contains(parts[0])
-                && (try? ConfigurationGrammar.volumeName(parts[1])) == parts[1]
+                && (try? ConfigurationGrammar.parseVolumeName(parts[1])) == parts[1]
         }
         guard areOwn, Set(owners).isSuperset(of: removedStates) else { throw HostMessage.unexpected }
     }
@@ -70,13 +70,15 @@ extension DataDiscardRequest {
             try volume.setAside(paths)
         }
         for name in owners where removesImageVolumes {
-            let changes: String = paths.managedChangesDirectory(name)
-            let parents: [String] = FileBytes.names(in: changes).flatMap {
+            let changes: String = paths.managedImageChangesDirectory(name)
+            let parents: [String] = FileBytes.entryNames(inDirectory: changes).flatMap {
                 ContainerLayerData.layers(in: "\(changes)/\($0)")
             }
             .map { $0.directory + "/volumes" }
             try VolumeRemoval.removeTrees(
-                parents.flatMap { parent in FileBytes.names(in: parent).map { "\(parent)/\($0)" } },
+                parents.flatMap { parent in
+                    FileBytes.entryNames(inDirectory: parent).map { "\(parent)/\($0)" }
+                },
                 of: "the image's volumes of \(name)")
         }
         for name in removedStates where FileStatus(paths.stateDataDirectory(name)) != nil {

@@ -100,10 +100,10 @@ package enum FrozenFileOrderRepair {
     /// Sets aside the directories that the runner has marked as frozen, once no program reads them.
     package static func setDirectoriesAside(_ paths: MeshPaths) throws {
         for volume in ManagedVolume.all(in: paths)
-        where FileStatus(paths.frozenMarkerFile(of: volume.qualifiedName)) != nil {
+        where FileStatus(paths.generatedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
             guard VolumeRecords(paths: paths).record(of: volume.qualifiedName) == nil,
                 VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true).launches.isEmpty,
-                FileStatus(paths.frozenMarkerFile(of: volume.qualifiedName)) != nil
+                FileStatus(paths.generatedVolumeMarkerFile(of: volume.qualifiedName)) != nil
             else { continue }
             try volume.setAside(paths)
         }

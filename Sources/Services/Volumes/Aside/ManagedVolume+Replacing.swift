@@ -107,7 +107,9 @@ extension ManagedVolume {
             (record.location, record.isMade) = ("", true)
             try records.write(record, of: qualifiedName)
             let location: String = setAsidePath(paths)
-            guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
+            guard DurableFileOperations.rename(directory, to: location) else {
+                throw DiskSpace.writeError(location)
+            }
         }
     }
 
@@ -136,7 +138,9 @@ extension ManagedVolume {
     /// renamed.
     func setAside(_ paths: MeshPaths) throws {
         if FileStatus(directory, followsLink: false) != nil, case let location = setAsidePath(paths) {
-            guard Durable.rename(directory, to: location) else { throw DiskSpace.writeError(location) }
+            guard DurableFileOperations.rename(directory, to: location) else {
+                throw DiskSpace.writeError(location)
+            }
         }
         VolumeRecords(paths: paths).removeRecords(qualifiedName)
     }

@@ -26,7 +26,7 @@ package enum OrphanedLayerCleanup {
     /// Cleans up the directories of all departed instances, and returns an error for each cleanup that failed.
     package static func sweep(_ paths: MeshPaths) -> [CommandError] {
         func left() -> [String] {
-            FileBytes.names(in: paths.imageChangesDirectory).filter {
+            FileBytes.entryNames(inDirectory: paths.imageChangesDirectory).filter {
                 $0.hasPrefix(MeshPaths.leftChangesPrefix)
             }
         }
@@ -64,11 +64,13 @@ package enum OrphanedLayerCleanup {
 
     private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
     {
-        let directories = FileBytes.names(in: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
+        let directories = FileBytes.entryNames(inDirectory: changes + "/volumes").map {
+            "\(changes)/volumes/\($0)"
+        }
         // Skip symbolic links, which point to volumes that have since been given a name (`SharedVolumes`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredVolumePaths.first {
-                MeshPaths.imageVolume(at: $0, in: changes) == directory
+                MeshPaths.imageVolumeDirectory(for: $0, inChangesDirectory: changes) == directory
             }
             let name = ComposeWorkload.ImageVolume(
                 owner: owner, target: target ?? String(directory.suffix(16))
@@ -86,7 +88,7 @@ package enum OrphanedLayerCleanup {
         -> Bool
     {
         guard let spec = StoredOrders.spec(of: workload, in: paths) else { return false }
-        let base: Substring? = FileBytes.text(changes + "/base")?.split(separator: "\n").first
+        let base: Substring? = FileBytes.readText(changes + "/base")?.split(separator: "\n").first
         let digests: [String] = spec.imageNames.compactMap { spec.images[$0] }
         return digests.isEmpty || digests.contains { base?.hasPrefix($0) != false }
     }

@@ -49,7 +49,9 @@ package enum BackupRestore {
         let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
             ManagedVolume($0, in: paths)
         }
-        .filter { $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil }
+        .filter {
+            $0.namespace == volume.namespace && (try? ConfigurationGrammar.parseVolumeName($0.name)) != nil
+        }
         let others: [String] =
             group?.parts.filter { stopsAll || !$0.volumes.contains(volume.qualifiedName) }.flatMap(\.volumes)
             ?? []
@@ -113,7 +115,8 @@ package enum BackupRestore {
             .backups
             .first, own.password.isEmpty, own.keyID != key.id,
             // Skip `host:` destinations, which have a separate repository for each key.
-            own.host == nil, try place.map(BackupSettings.repository) ?? own.repository == own.repository
+            own.host == nil,
+            try place.map(BackupSettings.validateRepository) ?? own.repository == own.repository
         else { return }
         for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
             let names: [WorkloadName] = try hosts.groups().flatMap(\.members).map(\.spec.workload).filter {
@@ -171,7 +174,7 @@ package enum BackupRestore {
         var settings = group?.backups.first ?? BackupSettings()
         if let repository {
             settings.repository = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-                try BackupSettings.repository(repository)
+                try BackupSettings.validateRepository(repository)
             }
         } else if group == nil {
             throw CommandError(

@@ -83,8 +83,9 @@ package struct HostedRepository {
     private func list(_ kind: String) -> JSON {
         let top = "\(directory)/\(kind)"
         return .list(
-            (kind == "data" ? FileBytes.names(in: top).map { "\(top)/\($0)" } : [top]).flatMap { directory in
-                FileBytes.names(in: directory).map { name -> JSON in
+            (kind == "data" ? FileBytes.entryNames(inDirectory: top).map { "\(top)/\($0)" } : [top]).flatMap {
+                directory in
+                FileBytes.entryNames(inDirectory: directory).map { name -> JSON in
                     .object([
                         "name": .text(name), "size": .number(FileStatus("\(directory)/\(name)")?.size ?? 0),
                     ])

@@ -32,7 +32,7 @@ struct MismatchedKeyFiles {
         guard try !command.runUnchecked(["check", "--no-lock"]).hasSucceeded else { return [] }
         // List the packs before reading the indexes. No backup can start while an undecryptable index exists. If such an index is
         // found, none of the listed packs therefore belongs to a running backup.
-        let packs = FileBytes.names(in: directory.path + "/data").flatMap {
+        let packs = FileBytes.entryNames(inDirectory: directory.path + "/data").flatMap {
             directory.names(in: "data/" + $0)
         }
         var (indexes, indexed): ([String], Set<String>) = ([], [])

@@ -30,7 +30,9 @@ struct RepositoryDirectory: RepositoryFiles {
 
     /// Returns the names of the complete files in `subdirectory`, which restic names by their hashes.
     func names(in subdirectory: String) -> [String] {
-        FileBytes.names(in: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
+        FileBytes.entryNames(inDirectory: "\(path)/\(subdirectory)").filter {
+            ImageName.isDigest("sha256:" + $0)
+        }
     }
 
     func setAside(key name: String) throws { try setAside("keys/" + name) }
@@ -41,7 +43,9 @@ struct RepositoryDirectory: RepositoryFiles {
         let aside = "\(path)/\(parts[0])-aside"
         mkdir(aside, 0o700)
         // Ignore `ENOENT`, because another host may have just moved the file.
-        guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
+        guard
+            DurableFileOperations.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])")
+                || errno == ENOENT
         else {
             throw DiskSpace.writeError(aside)
         }
@@ -88,7 +92,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
             try open.send([UInt8]())
             return try open.receiveBytesResponse(within: HostLink.silenceSeconds)
         }
-        guard let (lines, body) = HTTPMessageHead.split(response),
+        guard let (lines, body) = HTTPMessageHead.splitAtEmptyLine(response),
             HTTPMessageHead(parsing: lines).status == 200
         else { return nil }
         return Array(body)

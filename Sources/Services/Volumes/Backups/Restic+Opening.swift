@@ -75,7 +75,7 @@ extension Restic {
             try command.run(["init"])
             return
         }
-        _ = try? Directory.make(directory, parentMode: 0o777)
+        _ = try? Directory.createWithParents(directory, parentMode: 0o777)
         try RepositoryDirectory(path: directory).withLock {
             if FileStatus(directory + "/config") == nil { try command.run(["init"]) }
         }

@@ -220,7 +220,7 @@ package struct StoredVolumeCopy {
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()
-            guard Durable.rename(store.directory, to: taken.directory) else {
+            guard DurableFileOperations.rename(store.directory, to: taken.directory) else {
                 throw DiskSpace.writeError(taken.directory)
             }
         }
@@ -257,7 +257,7 @@ package struct StoredVolumeCopy {
         let known: [String] = copies.flatMap { copy in
             [.copy, .taken].map { SnapshotStore.directory($0, of: copy.volumes, in: paths) }
         }
-        return FileBytes.names(in: paths.snapshotsDirectory).filter {
+        return FileBytes.entryNames(inDirectory: paths.snapshotsDirectory).filter {
             ($0.hasPrefix("copy-") || $0.hasPrefix("taken-")) && !$0.hasSuffix(".lock")
         }
         .map { "\(paths.snapshotsDirectory)/\($0)" }

@@ -213,7 +213,9 @@ package struct EditWriter {
     private func setAside(_ path: String, _ place: FileLocation, _ state: FileState) throws {
         var target: String = FilePath.directory(of: aside)
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
-            guard mkdir(target, 0o755) == 0 && Durable.syncDirectoryEntry(target) || errno == EEXIST,
+            guard
+                mkdir(target, 0o755) == 0 && DurableFileOperations.syncDirectoryEntry(target)
+                    || errno == EEXIST,
                 FileStatus(target, followsLink: false)?.isDirectory == true
             else { throw DiskSpace.writeError(target) }
             target += "/" + name
@@ -222,7 +224,7 @@ package struct EditWriter {
         if mounts.contains(path) || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
             try copy(place, state, to: target)
         }
-        guard Durable.syncDirectoryEntry(target) else { throw DiskSpace.writeError(target) }
+        guard DurableFileOperations.syncDirectoryEntry(target) else { throw DiskSpace.writeError(target) }
     }
 
     private func copy(_ place: FileLocation, _ state: FileState, to target: String) throws {

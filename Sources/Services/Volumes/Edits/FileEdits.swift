@@ -113,7 +113,7 @@ struct EditReview: Equatable {
 
     func encoded() -> [UInt8] {
         let lists: [CBOR] = [conflicts, databases, openFiles, unchanged].map { .texts($0) }
-        return CBOR.array(lists + [.members(times) { .unsigned(UInt64(clamping: $0)) }]).encoded()
+        return CBOR.array(lists + [.textKeyedMap(times) { .unsigned(UInt64(clamping: $0)) }]).encoded()
     }
 }
 
@@ -124,7 +124,7 @@ extension EditReview {
         isComplete = fields.count > 4
         if isComplete {
             (databases, openFiles, unchanged) = try (fields.texts(1), fields.texts(2), fields.texts(3))
-            times = try fields.members(4, "times") { $0.asUnsigned.map(Int.init(clamping:)) }
+            times = try fields.textKeyedMap(4, "times") { $0.asUnsigned.map(Int.init(clamping:)) }
         }
     }
 }

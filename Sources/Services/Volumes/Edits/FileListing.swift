@@ -54,15 +54,17 @@ struct FileListing: Equatable {
 
     /// Returns the stored listings of all volumes, with the volumes' names.
     static func all(_ paths: MeshPaths) -> [(volume: String, listing: FileListing)] {
-        FileBytes.names(in: paths.originsDirectory).flatMap { namespace in
-            FileBytes.names(in: file(for: namespace, paths)).filter { !$0.hasPrefix(".") }.map {
+        FileBytes.entryNames(inDirectory: paths.originsDirectory).flatMap { namespace in
+            FileBytes.entryNames(inDirectory: file(for: namespace, paths)).filter { !$0.hasPrefix(".") }.map {
                 "\(namespace)/\($0)"
             }
         }.compactMap { volume in stored(for: volume, paths).map { (volume, $0) } }
     }
 
     static func remove(for volume: String, _ paths: MeshPaths) {
-        if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncDirectoryEntry(file(for: volume, paths)) }
+        if unlink(file(for: volume, paths)) == 0 {
+            _ = DurableFileOperations.syncDirectoryEntry(file(for: volume, paths))
+        }
     }
 
     /// Saves the listing of the volume's original directory. Errors are ignored, because this listing can be rebuilt.
@@ -78,7 +80,7 @@ struct FileListing: Equatable {
         try PrivateDirectory.make(parent, in: paths)
         // Delete the listings of checkouts that no longer exist, because deployment tools create a checkout per release and
         // remove old ones.
-        for name in FileBytes.names(in: parent)
+        for name in FileBytes.entryNames(inDirectory: parent)
         where isCheckout && FileStatus(file) == nil && name.hasPrefix(FileListing.checkoutPrefix) {
             guard let other = FileListing.read("\(parent)/\(name)"), FileStatus(other.directory) == nil else {
                 continue
@@ -91,8 +93,8 @@ struct FileListing: Equatable {
     func encoded() -> [UInt8] {
         CBOR.array([
             .text(directory), markerID.map { .unsigned($0) } ?? .null, .unsigned(UInt64(clamping: usedAt)),
-            .texts(edited.sorted()), entries.map { .members($0) { $0.cbor } } ?? .null,
-            .members(deliveries) { .unsigned(UInt64(clamping: $0)) }, .texts(discarded.sorted()),
+            .texts(edited.sorted()), entries.map { .textKeyedMap($0) { $0.cbor } } ?? .null,
+            .textKeyedMap(deliveries) { .unsigned(UInt64(clamping: $0)) }, .texts(discarded.sorted()),
         ]).encoded()
     }
 }
@@ -104,8 +106,9 @@ extension FileListing {
             directory: fields.text(0), markerID: try? fields.unsigned(1),
             usedAt: Int(clamping: fields.unsigned(2)))
         edited = Set(try fields.texts(3))
-        entries = try? fields.members(4, "files") { try? FileState($0) }
-        deliveries = (try? fields.members(5, "deliveries") { $0.asUnsigned.map(Int.init(clamping:)) }) ?? [:]
+        entries = try? fields.textKeyedMap(4, "files") { try? FileState($0) }
+        deliveries =
+            (try? fields.textKeyedMap(5, "deliveries") { $0.asUnsigned.map(Int.init(clamping:)) }) ?? [:]
         discarded = Set((try? fields.texts(6)) ?? [])
     }
 

@@ -7,7 +7,9 @@ import SystemIO
 enum GitCheckout {
     /// Whether a directory holds only files that git tracks, and more than a placeholder such as `.gitkeep`.
     static func containsOnlyTrackedFiles(_ directory: String) -> Bool {
-        guard FileBytes.names(in: directory).contains(where: { !$0.hasPrefix(".") }) else { return false }
+        guard FileBytes.entryNames(inDirectory: directory).contains(where: { !$0.hasPrefix(".") }) else {
+            return false
+        }
         // Run git from the parent directory, so that it can't use a repository configuration that the service has written.
         func list(_ options: [String]) -> [UInt8]? {
             let run: ToolRun? = try? ToolRun.run(

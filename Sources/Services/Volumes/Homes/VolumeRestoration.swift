@@ -170,7 +170,7 @@ package struct VolumeRestoration {
             return try restore(project: title, from: place, choice, directories)
         }
         guard parts.count == 2, WorkloadName.isDNSLabel(parts[0]),
-            (try? ConfigurationGrammar.volumeName(parts[1])) != nil
+            (try? ConfigurationGrammar.parseVolumeName(parts[1])) != nil
         else {
             throw CommandError(
                 "\"\(title)\" is not a valid volume name", fix: "write NAMESPACE/NAME", exitCode: 64)

@@ -42,7 +42,7 @@ package enum MarkerAttribute {
             marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
         // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
-        sighting.disks = MountTable.points(within: FilePath.resolved(path)).filter {
+        sighting.disks = MountTable.mountPoints(within: FilePath.resolved(path)).filter {
             !$0.isEmpty && !$0.contains("/.zfs/")
         }
         return sighting
@@ -84,6 +84,6 @@ package enum MarkerAttribute {
     private static func set(_ value: [UInt8], at path: String) -> Bool {
         // Append `/.` so that a symbolic link is followed.
         mesh_set_attribute(path + "/.", VolumeMarker.attribute, value, value.count) == 0
-            && Durable.sync(path + "/.")
+            && DurableFileOperations.sync(path + "/.")
     }
 }

@@ -289,7 +289,7 @@ package struct VolumeExaminer {
             == true
             || origin == nil && FileStatus(volume.directory, followsLink: false) != nil
             || !isStandaloneHost && first != nil && first?.host != own
-        let machine: UInt64? = FileBytes.text(paths.machineIDFile).flatMap { UInt64($0) }
+        let machine: UInt64? = FileBytes.readText(paths.machineIDFile).flatMap { UInt64($0) }
         gate.isOtherMachine =
             !isStandaloneHost && requests.contains { $0.homeMachine != 0 && $0.homeMachine != machine }
         return gate

@@ -19,10 +19,11 @@ package enum ImageVolumes {
         _ volume: ManagedVolume, at target: String, of owner: WorkloadName, program: String = "",
         isInUse: Bool, _ paths: MeshPaths
     ) throws(CommandError) {
-        let changes = paths.managedChangesDirectory(owner)
-        let former = FileBytes.names(in: changes).sorted().map {
-            MeshPaths.imageVolume(
-                at: target, in: "\(changes)/\($0)" + (program.isEmpty ? "" : "/programs/\(program)"))
+        let changes = paths.managedImageChangesDirectory(owner)
+        let former = FileBytes.entryNames(inDirectory: changes).sorted().map {
+            MeshPaths.imageVolumeDirectory(
+                for: target,
+                inChangesDirectory: "\(changes)/\($0)" + (program.isEmpty ? "" : "/programs/\(program)"))
         }
         .first { FileStatus($0, followsLink: false)?.isDirectory == true }
         guard let former, FileStatus(volume.directory) == nil else { return }
@@ -37,7 +38,7 @@ package enum ImageVolumes {
                 fix: "check free disk space")
         }
         symlink(volume.directory, former)
-        for changed in [volume.directory, former] { Durable.syncDirectoryEntry(changed) }
+        for changed in [volume.directory, former] { DurableFileOperations.syncDirectoryEntry(changed) }
     }
 
     /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new volumes, as in

@@ -18,7 +18,7 @@ package enum OriginDirectory {
         try PrivateDirectory.make(parent, in: paths)
         let draft = "\(parent)/.link.\(getpid())"
         unlink(draft)
-        guard symlink(path, draft) == 0, Durable.rename(draft, to: volume.directory) else {
+        guard symlink(path, draft) == 0, DurableFileOperations.rename(draft, to: volume.directory) else {
             throw DiskSpace.writeError(volume.directory)
         }
     }
@@ -28,7 +28,7 @@ package enum OriginDirectory {
         if path.isWithin(path: paths.volumesDirectory) {
             try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
         }
-        do { try Directory.makeDurably(path, mode: 0o755) } catch {
+        do { try Directory.createDurably(path, mode: 0o755) } catch {
             throw WriteFailure.unwritable(error.path, code: error.code)
         }
     }

@@ -31,7 +31,8 @@ extension FileArchive {
         guard access(top, R_OK | X_OK) == 0 else { throw refusal("it can't be read") }
         var (found, open, bytes): ([(String, stat)], [String], Int) = ([], [""], 0)
         while let parent = open.popLast() {
-            for name in FileBytes.names(in: "\(top)/\(parent)") where name != exportedVariablesName {
+            for name in FileBytes.entryNames(inDirectory: "\(top)/\(parent)")
+            where name != exportedVariablesName {
                 let path: String = parent + name
                 var status = stat()
                 let isThere: Bool = lstat("\(top)/\(path)", &status) == 0
@@ -72,14 +73,14 @@ extension FileArchive {
         var links: [Entry] = []
         for entry in entries {
             let path: String = "\(top)/\(entry.path)"
-            try Directory.make(Directory.parent(of: path), mode: 0o755, parentMode: 0o755)
+            try Directory.createWithParents(Directory.parent(of: path), mode: 0o755, parentMode: 0o755)
             guard entry.kind != .link else {
                 links.append(entry)
                 continue
             }
             guard written.insert(Array(entry.path.utf8)).inserted else { continue }
             if entry.kind == .directory {
-                try Directory.make(path, mode: entry.mode | 0o700, parentMode: 0o755)
+                try Directory.createWithParents(path, mode: entry.mode | 0o700, parentMode: 0o755)
             } else {
                 try FileBytes.create(path, with: entry.content, isDurable: false, mode: entry.mode)
             }

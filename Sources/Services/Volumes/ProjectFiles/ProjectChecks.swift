@@ -67,7 +67,8 @@ package enum ProjectChecks {
         }
     }
 
-    private static func latestSources(_ specs: [WorkloadSpec]) -> [(key: String, value: AppliedSource)] {
-        AppliedSource.latest(of: specs).sorted { $0.key < $1.key }
+    private static func latestSources(_ specs: [WorkloadSpec]) -> [(key: String, value: AppliedFilesArchive)]
+    {
+        AppliedFilesArchive.latestByNamespace(in: specs).sorted { $0.key < $1.key }
     }
 }

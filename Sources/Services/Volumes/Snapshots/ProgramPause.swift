@@ -61,7 +61,7 @@ struct ProgramPause {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
         defer { for mark in marks { unlink(mark) } }
-        return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
+        return holder.map { ChildProcess.wait(for: $0, statusIfNoChild: -1) } == 0
     }
 
     /// Runs in the child process. Stops all the writers' threads until `stream` closes or `deadline` passes, and returns the exit code.
@@ -108,7 +108,7 @@ struct ProgramPause {
     static func isStopped(_ thread: pid_t) -> Bool {
         switch VolumeWriters.state(of: thread) {
         case "t": true
-        case "D": vforkFunctions.contains(FileBytes.text("/proc/\(thread)/wchan") ?? "")
+        case "D": vforkFunctions.contains(FileBytes.readText("/proc/\(thread)/wchan") ?? "")
         default: false
         }
     }

@@ -74,7 +74,8 @@ package final class SnapshotStore {
 
     /// Deletes the content files for whose node id `isKept` returns false.
     static func removeContentFiles(_ directory: String, keeping isKept: (UInt64) -> Bool) {
-        for name in FileBytes.names(in: directory + "/files") where UInt64(name).map(isKept) != true {
+        for name in FileBytes.entryNames(inDirectory: directory + "/files")
+        where UInt64(name).map(isKept) != true {
             unlink("\(directory)/files/\(name)")
         }
     }

@@ -48,7 +48,7 @@ package final class SnapshotWorker {
     // MARK: Worker process entry points
 
     package static func run(_ words: [String]) -> Never {
-        Confinement.log(Confinement.enterAsVolumeFiles())
+        Confinement.logFailures(Confinement.confineVolumeFilesProcess())
         exit(perform(words))
     }
 

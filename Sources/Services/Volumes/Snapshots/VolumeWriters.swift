@@ -21,7 +21,7 @@ package struct VolumeWriters: Equatable {
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
         let origins: [String] = volumes.compactMap { ManagedVolume($0, in: paths).linkTarget }.map(
             FilePath.resolved)
-        for name in FileBytes.names(in: paths.instancesDirectory) {
+        for name in FileBytes.entryNames(inDirectory: paths.instancesDirectory) {
             let directory = "\(paths.instancesDirectory)/\(name)"
             guard let record = try? FileContent.read(directory + "/launch", atMost: 4_096),
                 let process = try? CBORFields(array: CBOR(canonical: record)).unsigned(0),
@@ -124,7 +124,7 @@ package struct VolumeWriters: Equatable {
     }
 
     static func threads(of process: pid_t) -> [pid_t] {
-        FileBytes.names(in: "/proc/\(process)/task").compactMap { pid_t($0) }
+        FileBytes.entryNames(inDirectory: "/proc/\(process)/task").compactMap { pid_t($0) }
     }
 
     /// Returns the thread's state letter as `ps` shows it, or nil if the thread no longer exists.

@@ -63,7 +63,7 @@ struct ForwardedRequest {
         isWebSocket = isWebSocket && options.contains("upgrade") && !hasBody
         let wantsKeepAlive: Bool =
             !options.contains("close") && (reader.isHTTP11 || options.contains("keep-alive"))
-        isCutShort = wantsKeepAlive && hasBody && RequestMethod.mayIgnoreBody(method)
+        isCutShort = wantsKeepAlive && hasBody && RequestMethod.mayServersIgnoreBody(method)
         keepsAlive = wantsKeepAlive && !isCutShort
     }
 

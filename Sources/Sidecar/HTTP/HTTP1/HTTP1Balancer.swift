@@ -104,7 +104,7 @@ final class HTTP1Balancer: HTTPRelay {
             // Expect the connection to close after a request whose body a server might ignore, because the callee's sidecar
             // closes it then.
             keepsAlive =
-                requests.keepsAlive && !(hasBody && RequestMethod.mayIgnoreBody(method))
+                requests.keepsAlive && !(hasBody && RequestMethod.mayServersIgnoreBody(method))
             isRepeatable =
                 isRepeatable && (isHeadRequest || method == "GET") && !hasBody
             event = requests.read(&input)

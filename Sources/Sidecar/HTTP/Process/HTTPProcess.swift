@@ -25,7 +25,7 @@ final class HTTPProcess: HTTPChannelDelegate {
         signal(SIGTERM, SIG_IGN)
         mesh_set_parent_death_signal(0)
         mesh_tune_allocator()
-        _ = mesh_close_range(UInt32(HTTPLaunch.channelDescriptor) + 1, .max)
+        _ = mesh_close_range(UInt32(HTTPProcessInterface.channelDescriptor) + 1, .max)
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
             do throws(SystemError) {
                 let process = try HTTPProcess(SocketEvents(eventLoop: loop))
@@ -38,7 +38,7 @@ final class HTTPProcess: HTTPChannelDelegate {
                 var output = ByteBuffer()
                 HTTPFrame.message(HTTPReport.failed("\(error)").encoded).write(to: &output)
                 _ = output.withUnsafeReadableBytes {
-                    write(HTTPLaunch.channelDescriptor, $0.baseAddress, $0.count)
+                    write(HTTPProcessInterface.channelDescriptor, $0.baseAddress, $0.count)
                 }
                 _exit(125)
             }
@@ -49,7 +49,7 @@ final class HTTPProcess: HTTPChannelDelegate {
     private init(_ events: SocketEvents) throws(SystemError) {
         self.events = events
         idleMemory = IdleMemoryReleaser(eventLoop: events.eventLoop)
-        channel = try HTTPChannel(HTTPLaunch.channelDescriptor, events: events, delegate: self)
+        channel = try HTTPChannel(HTTPProcessInterface.channelDescriptor, events: events, delegate: self)
         worker = HTTPWorker(channel, at: .current())
     }
 
@@ -86,7 +86,9 @@ final class HTTPProcess: HTTPChannelDelegate {
 extension Confinement {
     package static let httpCalls: [SystemCall] = SystemCalls.bareRuntime + SystemCalls.http
 
-    package static func enterAsHTTP() -> [SystemError] { enter(keeping: 0, httpCalls) }
+    package static func enterAsHTTP() -> [SystemError] {
+        confineProcess(keepingCapabilities: 0, allowing: httpCalls)
+    }
 }
 
 extension SystemCalls {
@@ -104,7 +106,7 @@ extension SystemCalls {
             SystemCall("writev", SYS_writev, because: "the text of a crash"),
             SystemCall("recvfrom", SYS_recvfrom, because: "the channel to the sidecar"),
             SystemCall(
-                "sendto", SYS_sendto, .lacks(3, fastOpen), only: "not MSG_FASTOPEN",
+                "sendto", SYS_sendto, .hasNoBits(3, fastOpen), only: "not MSG_FASTOPEN",
                 because: "the channel to the sidecar"),
             SystemCall("close", SYS_close, because: "descriptors"),
         ] + oldHTTPCalls

@@ -14,7 +14,7 @@ enum RequestEvent: Equatable {
 
     /// Formats a request for flow records. An invalid method is replaced with `?`, because it could be arbitrary text.
     static func text(_ method: String, _ target: [UInt8]) -> String {
-        "\(RequestMethod.isValid(method) ? method : "?") \(RequestPath.printable(target))"
+        "\(RequestMethod.isValid(method) ? method : "?") \(RequestPath.printablePath(target))"
     }
 }
 

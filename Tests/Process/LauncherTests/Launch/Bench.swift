@@ -174,7 +174,8 @@ final class Bench {
 
     private static func localBundle(_ seconds: Int64) -> [UInt8] {
         let rootKey = SigningKeyPair(seed: [UInt8](repeating: 7, count: 32))
-        let bundle = try? IssuerDomain.localBundle(rootKey: rootKey, at: WallTime(seconds: seconds))
+        let bundle = try? IssuerKeyMaterial.makeLocalTrustBundle(
+            rootKey: rootKey, at: WallTime(seconds: seconds))
         return bundle?.encoded ?? []
     }
 

@@ -69,8 +69,8 @@ struct NameFilesTests {
                 options timeout:30 timeout:12
 
                 """)
-        #expect(WorkloadResolver.isConfigured(in: Array(text.utf8)))
-        #expect(!WorkloadResolver.isConfigured(in: Array(file.utf8)))
+        #expect(WorkloadResolvConf.isWorkloadResolvConf(Array(text.utf8)))
+        #expect(!WorkloadResolvConf.isWorkloadResolvConf(Array(file.utf8)))
         #expect(
             ResolverFiles.resolvConf(host: [])
                 == "nameserver 198.18.0.53\noptions timeout:2 attempts:5 ndots:0\noptions timeout:5 timeout:2\n"

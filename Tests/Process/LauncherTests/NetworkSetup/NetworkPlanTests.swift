@@ -9,8 +9,8 @@ struct NetworkPlanTests {
     /// 198.18.42.7 and fd11:2233:4455::2a07
     static let own = WorkloadAddresses(
         v4: 0xC612_2A07,
-        v6: VirtualAddresses.v6(
-            of: 0xC612_2A07,
+        v6: VirtualAddressTable.ipv6Address(
+            for: 0xC612_2A07,
             domain: TrustDomainID([0x11, 0x22, 0x33, 0x44, 0x55] + [UInt8](repeating: 9, count: 27))!))
 
     private func lines(_ datapath: WorkloadConfiguration.Datapath, hasTAP: Bool) -> [String] {

@@ -55,7 +55,7 @@ private struct ScriptedMaker: NetworkMaker {
 struct NetworkSetupTests {
     private func make(
         _ wanted: WorkloadConfiguration.Datapath, _ maker: inout ScriptedMaker
-    ) throws -> SidecarNetwork {
+    ) throws -> SidecarNetworkSetup {
         try NetworkSetup.make(wanted, own: NetworkPlanTests.own, pingGroups: 0...0, by: &maker)
     }
 
@@ -74,7 +74,7 @@ struct NetworkSetupTests {
     func automatic() throws {
         var maker = ScriptedMaker()
         let network = try make(.auto, &maker)
-        #expect(network == SidecarNetwork(datapath: .veth, hasTAP: true, hasIPv6: true))
+        #expect(network == SidecarNetworkSetup(datapath: .veth, hasTAP: true, hasIPv6: true))
         #expect(maker.main == ["enter mesh", "enter workload", "veth", "tap"])
     }
 
@@ -82,7 +82,7 @@ struct NetworkSetupTests {
     func fallback() throws {
         var maker = ScriptedMaker(refusesVeth: true)
         let network = try make(.auto, &maker)
-        #expect(network == SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false))
+        #expect(network == SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false))
         #expect(maker.main == ["enter mesh", "enter workload", "veth", "abandon mesh", "tap"])
         #expect(!maker.calls.contains("mesh"), "nothing is done in an abandoned namespace")
     }
@@ -93,21 +93,21 @@ struct NetworkSetupTests {
         let failure = refusal(of: .veth, &maker)
         #expect(
             failure?.description == "no veth here; use --datapath slirp, or "
-                + HostKind.current.advice(forModule: "veth"))
+                + HostPlatform.current.adviceForMissingModule("veth"))
     }
 
     @Test("veth works without a TAP")
     func vethWithoutTAP() throws {
         var maker = ScriptedMaker(refusesTAP: true)
         let network = try make(.auto, &maker)
-        #expect(network == SidecarNetwork(datapath: .veth, hasTAP: false, hasIPv6: true))
+        #expect(network == SidecarNetworkSetup(datapath: .veth, hasTAP: false, hasIPv6: true))
     }
 
     @Test("a kernel without IPv6 isn't asked for its addresses")
     func noIPv6() throws {
         var maker = ScriptedMaker(hasIPv6: false)
         let network = try make(.auto, &maker)
-        #expect(network == SidecarNetwork(datapath: .veth, hasTAP: true, hasIPv6: false))
+        #expect(network == SidecarNetworkSetup(datapath: .veth, hasTAP: true, hasIPv6: false))
         #expect(!maker.calls.contains("IPv6"))
     }
 
@@ -115,7 +115,7 @@ struct NetworkSetupTests {
     func forbiddenIPv6() throws {
         var maker = ScriptedMaker(forbidsIPv6: true)
         let network = try make(.auto, &maker)
-        #expect(network == SidecarNetwork(datapath: .veth, hasTAP: true, hasIPv6: false))
+        #expect(network == SidecarNetworkSetup(datapath: .veth, hasTAP: true, hasIPv6: false))
         #expect(maker.calls.filter { $0 == "IPv6" }.count == 1)
     }
 
@@ -140,7 +140,7 @@ struct NetworkSetupTests {
             #expect(failure?.description.hasPrefix("no tun here; ") == true)
         } else {
             let network = try make(.slirp, &maker)
-            #expect(network == SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false))
+            #expect(network == SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false))
         }
         #expect(maker.main == ["enter workload", "tap"])
     }

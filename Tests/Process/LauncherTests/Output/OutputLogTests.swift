@@ -28,8 +28,10 @@ struct OutputLogTests {
 
         /// The content of the files, the oldest first.
         func files() throws -> [[UInt8]] {
-            let directory = "\(paths.outputDirectory(try OutputLogTests.web()))/0"
-            let names = FileBytes.names(in: directory).filter { $0.hasPrefix(MeshPaths.outputName) }
+            let directory = "\(paths.logDirectory(try OutputLogTests.web()))/0"
+            let names = FileBytes.entryNames(inDirectory: directory).filter {
+                $0.hasPrefix(MeshPaths.outputName)
+            }
             return try names.sorted {
                 $0.utf8.count == $1.utf8.count ? $0 > $1 : $0.utf8.count > $1.utf8.count
             }
@@ -108,7 +110,7 @@ struct OutputLogTests {
             var log = try place.log()
             #expect(write(log.writers[0], text, text.utf8.count) == text.utf8.count)
             log.readStream(0)
-            let path = "\(place.paths.outputDirectory(try Self.web()))/0/\(MeshPaths.outputName)"
+            let path = "\(place.paths.logDirectory(try Self.web()))/0/\(MeshPaths.outputName)"
             let file = open(path, O_WRONLY | O_APPEND)
             _ = write(file, "2026", 4)
             close(file)

@@ -14,7 +14,7 @@ extension HTTPExchange {
     fileprivate convenience init() {
         self.init(
             RequestGrant(
-                caller: "a/b", rules: try! RequestRule.list(["GET /ok/*", "POST /ok/*", "HEAD /ok/*"])))
+                caller: "a/b", rules: try! RequestRule.parseList(["GET /ok/*", "POST /ok/*", "HEAD /ok/*"])))
     }
 
     /// Texts have `|` for CRLF.
@@ -230,7 +230,7 @@ struct HTTPExchangeTests {
         let exchange = HTTPExchange()
         exchange.ask(Self.get)
         exchange.answer(response)
-        exchange.updateGrant(RequestGrant(caller: "a/b", rules: try RequestRule.list(["* /ok/1"])))
+        exchange.updateGrant(RequestGrant(caller: "a/b", rules: try RequestRule.parseList(["* /ok/1"])))
         #expect(!exchange.isClosed)
         exchange.updateGrant(RequestGrant(caller: "a/b", rules: []))
         #expect(

@@ -28,8 +28,8 @@ struct HTTPMessageTests {
 
     @Test("every message round-trips, and absent request rules stay distinct from an empty list")
     func roundTrips() throws {
-        let rule = try RequestRestriction.Rule(name: "p", requests: RequestRule.list(["* /a"]))
-        let grants = [nil, [], try RequestRule.list(["GET /*"])].map {
+        let rule = try RequestRestriction.Rule(name: "p", requests: RequestRule.parseList(["* /a"]))
+        let grants = [nil, [], try RequestRule.parseList(["GET /*"])].map {
             HTTPCommand.grant(
                 1,
                 RequestGrant(

@@ -57,7 +57,7 @@ final class WorkerHarness: HTTPFrameSink {
     func command(_ command: HTTPCommand) { deliver(.message(command.encoded)) }
 
     func grant(_ rules: [String]) {
-        command(.grant(0, RequestGrant(caller: "a/b", rules: try! RequestRule.list(rules))))
+        command(.grant(0, RequestGrant(caller: "a/b", rules: try! RequestRule.parseList(rules))))
     }
 
     func route(_ open: [UInt64], unresponsive: [UInt64] = []) {

@@ -14,7 +14,7 @@ struct NameServiceTests {
         let fixture = NameFixture()
         let message = [0, UInt8(NameFixture.question.count)] + NameFixture.question
         for byte in message { try fixture.channel.writeInbound(ByteBuffer(bytes: [byte])) }
-        #expect(fixture.asked.map(\.1) == [NameQuestion(kind: .a, name: "web.mesh", type: 1)])
+        #expect(fixture.asked.map(\.1) == [NameServiceQuery(kind: .a, name: "web.mesh", type: 1)])
         fixture.service.answer(fixture.asked[0].0, .address(IPAddress(v4: 0xC612_0102)))
         var answer = try #require(try fixture.channel.readOutbound(as: ByteBuffer.self))
         let length = answer.readInteger(as: UInt16.self)
@@ -64,12 +64,12 @@ struct NameServiceTests {
         var waiting = PendingDNSQueries<Int>()
         let connection = PendingDNSQueries<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
         let message = try DNSQuestion(reading: NameFixture.question)
-        let question = NameQuestion(kind: .a, name: "web.mesh")
+        let question = NameServiceQuery(kind: .a, name: "web.mesh")
         _ = waiting.add(question, of: .init(origin: connection, message: message, reply: 1))
         _ = waiting.add(question, of: .init(origin: .datagram(nil), message: message, reply: 2))
         waiting.removeClients(from: connection)
         #expect(waiting.askerCount == 1)
-        #expect(waiting.complete(QueryID(number: 1)).map(\.reply) == [2])
+        #expect(waiting.complete(DNSQueryID(number: 1)).map(\.reply) == [2])
     }
 
     @Test("a malformed query gets FORMERR, or is dropped if it has no header")
@@ -79,7 +79,7 @@ struct NameServiceTests {
         #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) == nil)
         fixture.service.handleQuery(Array(NameFixture.question.prefix(14)), .stream(fixture.channel))
         let answer = try #require(try fixture.channel.readOutbound(as: ByteBuffer.self))
-        #expect(Array(answer.readableBytesView)[5] & 0x0F == DNSCode.formatError)
+        #expect(Array(answer.readableBytesView)[5] & 0x0F == DNSResponseCode.formatError)
         #expect(fixture.asked.isEmpty)
     }
 
@@ -90,7 +90,7 @@ struct NameServiceTests {
         #expect(fixture.asked.count == Limits.nameQueriesMaximum && fixture.service.refusedCount == 0)
         fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum && fixture.service.refusedCount == 1)
-        #expect(fixture.answers.map(\.code) == [DNSCode.serverFailure])
+        #expect(fixture.answers.map(\.code) == [DNSResponseCode.serverFailure])
         fixture.service.answer(fixture.asked[0].0, .nameError)
         fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum + 1)
@@ -99,7 +99,7 @@ struct NameServiceTests {
     @Test("an answer that nobody waits for is dropped")
     func stray() throws {
         let fixture = NameFixture()
-        fixture.service.answer(QueryID(number: 9), .nameError)
+        fixture.service.answer(DNSQueryID(number: 9), .nameError)
         #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) == nil)
     }
 }
@@ -108,7 +108,7 @@ struct NameServiceTests {
 private final class NameFixture {
     let channel: EmbeddedChannel
     private(set) var service: NameService!
-    private(set) var asked: [(QueryID, NameQuestion)] = []
+    private(set) var asked: [(DNSQueryID, NameServiceQuery)] = []
     private(set) var answers: [(port: UInt16, code: UInt8)] = []
 
     /// `web.mesh`, type A, with recursion desired.

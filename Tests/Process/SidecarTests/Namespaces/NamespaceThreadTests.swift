@@ -31,8 +31,10 @@ struct NamespaceFixture {
     func sendNetwork() throws {
         let own = open("/proc/self/ns/net", O_RDONLY)
         defer { close(own) }
-        let message = LauncherMessage.network(SidecarNetwork(datapath: .veth, hasTAP: false, hasIPv6: false))
-            .encoded()
+        let message = LauncherMessage.network(
+            SidecarNetworkSetup(datapath: .veth, hasTAP: false, hasIPv6: false)
+        )
+        .encoded()
         try #require(mesh_send(launcher, message, message.count, [own, own], 2) == message.count)
         try #require(
             events.waits { events in

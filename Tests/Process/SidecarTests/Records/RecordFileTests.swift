@@ -100,7 +100,7 @@ struct RecordFileTests {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"
             var file = RecordFile(path: path, fileBytes: 4_000)
-            let removal = RecordRemoval(
+            let removal = RecordRemovalSummary(
                 workload: "a/b", instances: 3, bytes: 12, until: WallTime(milliseconds: 0))
             var signer = RecordSigner(instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
             let outcome = file.write([], removals: [removal], signer: &signer, at: Now.current())

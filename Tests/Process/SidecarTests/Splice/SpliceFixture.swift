@@ -50,7 +50,7 @@ final class SpliceState: FlowOwner {
 
     init(_ socket: Int32, on loop: any EventLoop) throws {
         events = try SocketEvents(eventLoop: loop)
-        Socket.resetOnClose(socket)
+        Socket.setResetOnClose(socket)
         flow = FlowSocket(socket, handle: FlowHandle(number: 1), owner: self, events: events)
         flow.startWatching()
     }

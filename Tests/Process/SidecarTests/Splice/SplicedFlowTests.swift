@@ -195,7 +195,7 @@ private final class LentState {
         permit = try #require(
             Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
                 .permit(for: .allow("a test")))
-        for socket in [client, program] { Socket.resetOnClose(socket) }
+        for socket in [client, program] { Socket.setResetOnClose(socket) }
         lent = LentFlow(client, handle: FlowHandle(number: 1), owner: caller)
         spliced = SplicedFlow(
             program, handle: FlowHandle(number: 2), permit: permit, owner: callee, events: events)

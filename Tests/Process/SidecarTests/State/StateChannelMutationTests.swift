@@ -37,7 +37,7 @@ struct StateChannelMutationTests {
 
     @Test("every message arrives as it was sent")
     func messages() throws {
-        var configuration = WorkloadConfiguration.State()
+        var configuration = WorkloadConfiguration.StateStoreSettings()
         configuration.fsync = .none
         configuration.conditional = .deny
         configuration.memory = .max

@@ -82,7 +82,7 @@ struct DomainScenario: CustomStringConvertible {
     private var script: DomainScript?
 
     /// - Parameter services: the volumes of each service.
-    init(_ script: DomainScript, seed: UInt64, _ data: DataSettings, services: [[String]]) {
+    init(_ script: DomainScript, seed: UInt64, _ data: VolumeDataSettings, services: [[String]]) {
         (self.script, self.seed, hosts, hasEarlierHost, hasBind, uninvited) = (
             script, seed, 3, false, false, []
         )
@@ -100,7 +100,7 @@ struct DomainScenario: CustomStringConvertible {
         (self.seed, hosts, hasEarlierHost) = (seed, count, pick(Array(0..<6)) == 0)
         let hasBind: Bool = seed % 8 == 3 && !hasEarlierHost
         self.hasBind = hasBind
-        var data = DataSettings()
+        var data = VolumeDataSettings()
         (data.copies, data.takesOver) = pick([
             (1, false), (2, false), (2, false), (3, false), (2, true), (3, true),
         ])
@@ -126,7 +126,7 @@ struct DomainScenario: CustomStringConvertible {
 
     private mutating func drawSteps(_ random: inout SeededRandom) {
         func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
-        let data: DataSettings = workloads[0].spec.placement.data
+        let data: VolumeDataSettings = workloads[0].spec.placement.data
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter {
@@ -179,7 +179,8 @@ struct DomainScenario: CustomStringConvertible {
     }
 
     private static func workload(
-        _ name: String, _ volumes: [String], _ data: DataSettings, hasBind: Bool, barredFrom hosts: [String]
+        _ name: String, _ volumes: [String], _ data: VolumeDataSettings, hasBind: Bool,
+        barredFrom hosts: [String]
     )
         -> AppliedWorkload
     {
@@ -227,7 +228,7 @@ struct DomainScenario: CustomStringConvertible {
     }
 
     var description: String {
-        let data: DataSettings = workloads[0].spec.placement.data
+        let data: VolumeDataSettings = workloads[0].spec.placement.data
         return
             "\(hosts) hosts\(hasEarlierHost ? ", the last of 0.2.0" : ""), volumes \(workloads.map(\.spec.volumes)), "
             + (uninvited.isEmpty ? "" : "uninvited \(uninvited), ")

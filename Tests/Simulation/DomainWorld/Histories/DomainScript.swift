@@ -33,7 +33,7 @@ enum DomainScript: CaseIterable {
     case openedByItself
 
     func scenario(seed: UInt64) -> DomainScenario {
-        var data = DataSettings()
+        var data = VolumeDataSettings()
         data.copies = self == .killedMove || self == .cutMove ? 1 : 2
         data.takesOver = self == .missingDisk || self == .sharedTakeover
         if self == .backupOnHome || self == .backupOnHolder { data.backup = DomainScenario.backup }

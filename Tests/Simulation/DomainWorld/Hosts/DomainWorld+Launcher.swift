@@ -69,7 +69,7 @@ extension DomainWorld {
             return signal != SIGKILL
         }
         // The launcher reads the lease file at intervals, and the kernel kills it at the last deadline that it has read.
-        let margin = Int(LeaseFile.readingDuration.milliseconds)
+        let margin = Int(LeaseDeadlineFile.readingDuration.milliseconds)
         func runs(until end: Int) -> Bool {
             let timeout: Int = end > 1 << 40 ? -1 : max(0, end - milliseconds)
             return !launcher.wait(milliseconds: timeout) { program.exitCode != nil } && !launcher.isKilled
@@ -92,7 +92,9 @@ extension DomainWorld {
     /// In the world's milliseconds; nil if the file can't be read.
     private func leaseDeadline(in path: String?) -> Int? {
         guard let path else { return .max }
-        return FileBytes.read(path).flatMap(LeaseFile.deadline).map { Int($0.nanoseconds / 1_000_000) }
+        return FileBytes.read(path).flatMap(LeaseDeadlineFile.decodeDeadline).map {
+            Int($0.nanoseconds / 1_000_000)
+        }
     }
 
     /// Mounts the volumes, and creates those that are missing.

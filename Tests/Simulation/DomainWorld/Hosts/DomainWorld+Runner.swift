@@ -42,7 +42,7 @@ extension DomainWorld {
 
     private func runRunner(as process: SimulatedProcess) throws {
         let paths: MeshPaths = DomainWorld.paths
-        try Directory.make(paths.runnerDirectory, parentMode: 0o700)
+        try Directory.createWithParents(paths.runnerDirectory, parentMode: 0o700)
         guard let lock = try RunnerProgram.acquireLock(paths) else { return }
         let runner: Runner = try RunnerProgram.makeRunner(
             paths, holding: lock, on: SimulatedPlatform(runner: process),
@@ -64,7 +64,8 @@ extension DomainWorld {
         let host: DomainMachine = runner.host
         switch child {
         case .launch(let spec, let variables, let record):
-            return startLauncher(of: spec, leaseFile: variables[LeaseFile.variableName], record, on: host)
+            return startLauncher(
+                of: spec, leaseFile: variables[LeaseDeadlineFile.variableName], record, on: host)
         case .command(let words, let variables, let parentDeathSignal):
             let process: SimulatedProcess = startCommand(words, variables, on: host)
             if parentDeathSignal != nil { runner.adopt(process) }

@@ -66,8 +66,8 @@ extension SimulatedProcess {
         let name: String = String(stale.split(separator: "/").last ?? "") + ".new"
         outside { world.copy(source.inode, to: name, in: parent) }
         try removeTree(volume)
-        guard FileStatus(path) == nil || Durable.rename(path, to: stale),
-            Durable.rename(stale + ".new", to: path)
+        guard FileStatus(path) == nil || DurableFileOperations.rename(path, to: stale),
+            DurableFileOperations.rename(stale + ".new", to: path)
         else {
             throw Failure(EIO)
         }
@@ -102,7 +102,7 @@ private struct SimulatedRestic {
         case "backup": try backUp(operands)
         case "restore":
             for (name, file) in world.backups.first(where: { [$0.id] == operands })?.files ?? [:] {
-                try Directory.make("\(value(of: "--target"))/\(name)", parentMode: 0o700)
+                try Directory.createWithParents("\(value(of: "--target"))/\(name)", parentMode: 0o700)
                 guard let file else { continue }
                 try FileBytes.create(
                     "\(value(of: "--target"))/\(name)/\(WriteLog.fileName)", with: file, isDurable: false)

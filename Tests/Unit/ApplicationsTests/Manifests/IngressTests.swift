@@ -32,7 +32,10 @@ import Workloads
             annotations: "nginx.ingress.kubernetes.io/whitelist-source-range: '10.0.0.0/8, 10.79.0.0/16'")
         let sites = try #require(plan.workloads.first).configuration.placement.sites
         #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
-        #expect(sites.map { $0.issuer(of: $0.names[0]) } == [.files, .acme(Site.letsEncrypt), .none])
+        #expect(
+            sites.map { $0.certificateSource(forName: $0.names[0]) } == [
+                .files, .acme(Site.letsEncrypt), .none,
+            ])
         #expect(
             sites.allSatisfy { $0.port == 8_080 && $0.from.count == 2 }
                 && sites.map(\.isExact) == [false, true, false])

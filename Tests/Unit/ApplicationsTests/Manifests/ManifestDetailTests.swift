@@ -25,7 +25,7 @@ import Workloads
     func probes() throws {
         let container =
             #"{name: a, image: a, env: [{name: P, value: "7"}], livenessProbe: {exec: {command: [x, $(P), $(NO)]}}}"#
-        let test = HealthCheck.Test.command(["x", "7", "$(NO)"])
+        let test = HealthCheck.CheckMethod.command(["x", "7", "$(NO)"])
         #expect(try pod(container).workloads.first?.configuration.health?.test == test)
         let several = try pod(container + ", {name: b, image: b}").workloads.first?.configuration
         #expect(several?.programs.first?.health?.test == test)

@@ -322,7 +322,7 @@ import Workloads
         #expect(web.health == nil && web.readiness == .programs && web.placement.reserve.memory == 3 << 20)
         #expect(web.programs[0].health?.retries == 5 && web.programs[0].readiness?.restarts == false)
         #expect(web.programs[1].health?.test == .command(["true"]) && web.programs[1].readiness == nil)
-        #expect(ProgramChecks(web.programs[1])?.health?.program == "side")
+        #expect(ProgramHealthChecks(web.programs[1])?.health?.program == "side")
         #expect(web.contradictions().isEmpty)
         #expect(try WorkloadConfiguration(canonical: web.encoded()) == web)
     }

@@ -20,7 +20,7 @@ struct MountRolesTests {
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(namespace: namespace, name: name))
         configuration.image.name = "box"
-        configuration.image.volumes = try volumes.map(ConfigurationGrammar.volume)
+        configuration.image.volumes = try volumes.map(ConfigurationGrammar.parseVolume)
         var spec = WorkloadSpec(
             workload: configuration.workload, configuration: [], source: directory + "/compose.yaml",
             directory: directory)
@@ -214,10 +214,10 @@ struct MountRolesTests {
     func versions() throws {
         let service = try service("db", ["/srv/db:/db"], declared: ["/data"])
         let later = try standing(service)
-        #expect(later.version(turn: 0) == service.spec.version(turn: 0))
+        #expect(later.versionHash(restartCount: 0) == service.spec.versionHash(restartCount: 0))
         #expect(try WorkloadSpec(canonical: later.encoded()) == later)
         var former = service.spec
-        former.inheritRoles(of: later)
+        former.inheritMountRoles(from: later)
         #expect(former.mounts == later.mounts && former.volumes.count == 2)
     }
 }

@@ -40,16 +40,16 @@ import Testing
         #expect(restricted.fix.contains("sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"))
         #expect(
             NamespaceChecks.checkVeth(NamespaceProbe(namespaces: 0, veth: EOPNOTSUPP)).fix
-                == HostKind.current.advice(forModule: "veth"))
+                == HostPlatform.current.adviceForMissingModule("veth"))
         #expect(NamespaceChecks.checkProcMount(NamespaceProbe(namespaces: 0, proc: EPERM)).state == .bad)
         #expect(NamespaceChecks.checkTAP(NamespaceProbe(namespaces: 0, tap: EPERM)).state == .note)
     }
 
     @Test("the namespace probe leaves no network device behind, and gives the same result twice")
     func probes() {
-        let before = FileBytes.names(in: "/sys/class/net")
+        let before = FileBytes.entryNames(inDirectory: "/sys/class/net")
         #expect(NamespaceProbe.run() == NamespaceProbe.run())
-        #expect(FileBytes.names(in: "/sys/class/net") == before)
+        #expect(FileBytes.entryNames(inDirectory: "/sys/class/net") == before)
     }
 
     @Test("a clock that can't be right is bad")

@@ -91,7 +91,7 @@ struct ComposeSharingTests {
         spec.networks = workload.networks
         #expect(
             try WorkloadSpec(canonical: spec.encoded()) == spec
-                && spec.version(turn: 0) == plain.version(turn: 0))
+                && spec.versionHash(restartCount: 0) == plain.versionHash(restartCount: 0))
     }
 
     @Test("only a number from 1 on behind a dot names an instance")

@@ -27,7 +27,7 @@ struct ProjectChoiceTests {
             let spelling = spellings[Int(random.next() % UInt64(spellings.count))]
             let identity = try ProjectChoice(writtenName: spelling).identity(among: projects)
             let former = namespaces.updateValue(
-                identity.namespace, forKey: ProjectIdentity.name(of: spelling))
+                identity.namespace, forKey: ComposeProjectIdentity.name(of: spelling))
             #expect(former ?? identity.namespace == identity.namespace, "\(spelling)")
             #expect(WorkloadName.isDNSLabel(identity.namespace))
             if former == nil { projects.append(KnownProject(identity, .recorded)) }
@@ -39,7 +39,7 @@ struct ProjectChoiceTests {
         "names that differ only in non-Latin letters don't share a project, and the existing one keeps its namespace"
     )
     func nonLatinLetters() throws {
-        let shop = KnownProject(ProjectIdentity(writtenName: "магазин-prod"), .recorded)
+        let shop = KnownProject(ComposeProjectIdentity(writtenName: "магазин-prod"), .recorded)
         #expect(throws: PlanRefusal.self) {
             try ProjectChoice(writtenName: "склад-prod").identity(among: [shop])
         }
@@ -63,13 +63,15 @@ struct ProjectChoiceTests {
         #expect(throws: PlanRefusal.self) { try choice.identity(among: [earlier("100"), earlier("101")]) }
 
         var other = KnownProject(
-            ProjectIdentity(namespace: "201", name: "current", writtenName: "201", followsLinks: true),
+            ComposeProjectIdentity(namespace: "201", name: "current", writtenName: "201", followsLinks: true),
             .recorded)
         (other.typedDirectory, choice.linkTarget) = ("/blog/current", "/srv/releases/102")
         #expect(try choice.identity(among: [earlier("101"), other]).namespace == "101")
         #expect(try choice.identity(among: [other]).namespace == "current")
 
-        let remote = [identity, ProjectIdentity(writtenName: "current")].map { KnownProject($0, .recorded) }
+        let remote = [identity, ComposeProjectIdentity(writtenName: "current")].map {
+            KnownProject($0, .recorded)
+        }
         #expect(throws: PlanRefusal.self) { try choice.identity(among: remote) }
     }
 

@@ -115,7 +115,8 @@ struct HTTPPortTests {
         var configuration = try compile(Self.serves, "accepts: ['\(caller)=GET /', 'mesh/gateway=GET /']")
         for opener in [WorkloadName.gateway, .sites, configuration.workload.portRelay] {
             configuration.allowCalls(
-                opener, for: [try Publication(parsing: "81:8080"), try Publication(parsing: "82:9")])
+                from: opener,
+                for: [try PortPublication(parsing: "81:8080"), try PortPublication(parsing: "82:9")])
             let grant = RequestGrant(for: opener, at: ServicePort(8080, .tcp), of: configuration)
             #expect(grant.caller == "outside/clients" && grant.decide("PUT", [0x2F]) == .refused(.noRule))
             #expect(grant.decide("GET", [0x2F]) == .allowed(rule: "GET /"))
@@ -150,7 +151,9 @@ struct HTTPPortTests {
             compile("serves: [80]"), compile("serves: [80/http]"),
             compile("serves: [80/http]", "accepts: ['a=GET /']"),
         ]
-        #expect(!all[0].fixedKeysChanged(in: all[1]).isEmpty && all[1].fixedKeysChanged(in: all[2]).isEmpty)
+        #expect(
+            !all[0].changedKeysNeedingRestart(in: all[1]).isEmpty
+                && all[1].changedKeysNeedingRestart(in: all[2]).isEmpty)
         let specs = all.map {
             WorkloadSpec(settingsOf: $0, source: "s", directory: "/").embedding($0, continuing: nil)
         }

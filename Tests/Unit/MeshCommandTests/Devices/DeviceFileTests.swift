@@ -33,7 +33,7 @@ import Workloads
         #expect(all.nodes == [.init("/dev/gpu0", at: "/dev/gpu0"), .init("/dev/card1", at: "/dev/gpu1")])
         #expect(all.groups == [44] && all.environment == ["A=b"] && all.readOnlyMounts.count == 1)
         #expect(all.notes == ["the device's hook /bin/scrub isn't run"] && all.failure.isEmpty)
-        #expect(DeviceEdits(canonical: all.encoded()) == all)
+        #expect(CDIContainerEdits(canonical: all.encoded()) == all)
         #expect(first.edits(of: ["other.example/gpu=0"]).failure.contains("broken.yaml:"))
         let both = DeviceCatalog([mesh.directory + "/etc", mesh.directory + "/run"]).edits(of: ["gpu=0"])
         #expect(both.environment == ["LATER=1"] && both.nodes.isEmpty)
@@ -65,12 +65,12 @@ import Workloads
         let property: Mutations.Property = (
             "devices",
             { bytes in
-                var edits = DeviceEdits()
+                var edits = CDIContainerEdits()
                 if let file = try? DeviceFile(bytes) { try? file.add(file.names, to: &edits) }
-                guard let device = try? Device(parsing: String(decoding: bytes, as: UTF8.self)) else {
+                guard let device = try? HostDevice(parsing: String(decoding: bytes, as: UTF8.self)) else {
                     return
                 }
-                precondition((try? Device(parsing: device.spelling)) == device, device.spelling)
+                precondition((try? HostDevice(parsing: device.spelling)) == device, device.spelling)
             }
         )
         let seeds = [Self.file, "/dev/a-0:1:/dev/b:rw", "a.com/gpu=0:1"].map { Array($0.utf8) }

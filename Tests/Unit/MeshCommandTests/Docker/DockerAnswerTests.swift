@@ -78,9 +78,11 @@ import Workloads
         }
         var spec = WorkloadSpec(
             workload: try Self.container().slot.workload, configuration: [], source: "", directory: "/")
-        let version = spec.version(turn: 0)
+        let version = spec.versionHash(restartCount: 0)
         spec.labels = ["x=1"]
-        #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)
+        #expect(
+            try WorkloadSpec(canonical: spec.encoded()) == spec
+                && spec.versionHash(restartCount: 0) == version)
     }
 }
 

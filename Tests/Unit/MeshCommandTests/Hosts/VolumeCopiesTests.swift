@@ -183,9 +183,9 @@ struct VolumeCopiesTests {
     @Test("copies are from 1 to 5, and travel in orders")
     func setting() throws {
         var placement = PlacementSettings()
-        placement.data.copies = try DataSettings.copies("\(Limits.volumeCopiesMaximum)")
+        placement.data.copies = try VolumeDataSettings.parseCopyCount("\(Limits.volumeCopiesMaximum)")
         placement.data.epoch = 3
         #expect(try PlacementSettings(placement.item) == placement)
-        for text in ["0", "6", "two"] { #expect((try? DataSettings.copies(text)) == nil) }
+        for text in ["0", "6", "two"] { #expect((try? VolumeDataSettings.parseCopyCount(text)) == nil) }
     }
 }

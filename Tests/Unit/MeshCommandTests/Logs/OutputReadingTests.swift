@@ -91,7 +91,7 @@ import Workloads
         try write([entry(3, "three")], to: "0/output.log.1")
         try write([entry(4, "four")])
         #expect(texts() == ["two", "three", "four"] && !reader.hasMissed)
-        for name in FileBytes.names(in: directory) { unlink("\(directory)/\(name)") }
+        for name in FileBytes.entryNames(inDirectory: directory) { unlink("\(directory)/\(name)") }
         try write([entry(9, "nine")])
         #expect(texts() == ["nine"] && reader.hasMissed)
     }

@@ -44,7 +44,7 @@ import Workloads
     func mutations() throws {
         let der = try #require(X509Summary.pemBlock("CERTIFICATE", in: Self.certificate))
         try Mutations.check("x509", of: Self.properties, from: [der])
-        let text = Site.text(of: [
+        let text = Site.encodeFields([
             ("name", "*.a.example/api"), ("from", "10.0.0.0/8"), ("login", "auth"), ("allow", "a@b"),
         ])
         try Mutations.check(

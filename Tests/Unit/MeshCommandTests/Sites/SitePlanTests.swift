@@ -195,7 +195,7 @@ import Workloads
     func hosts() throws {
         func hosts(_ list: String) throws -> [String] {
             let conditions = try compiled("none\nhosts: \(list)").placement.conditions
-            return ["a", "b", "c"].filter { host in conditions.allSatisfy { $0.isMet(by: host) } }
+            return ["a", "b", "c"].filter { host in conditions.allSatisfy { $0.isMet(byLabelValue: host) } }
         }
         #expect(
             try ["[a, b]", "[a, '!b', b]", "[host=a, b]", "c"].map(hosts) == [["a", "b"], ["a"], [], ["c"]])

@@ -59,7 +59,7 @@ enum ParserProperties {
 
     /// A request parses only if its own key has signed it.
     @Sendable static func policyKeyRequest(_ bytes: [UInt8]) {
-        guard let request = try? PolicyKeyRequest(canonical: bytes) else { return }
+        guard let request = try? OperatingKeyRequest(canonical: bytes) else { return }
         precondition(bytes.count <= Limits.certificateBytesMaximum)
         guard let signed = try? SignedBytes(canonical: bytes) else { preconditionFailure() }
         precondition(signed.isValid(context: .policyKeyRequest, signedBy: request.key))

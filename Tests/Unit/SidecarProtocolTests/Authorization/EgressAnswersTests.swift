@@ -24,21 +24,21 @@ import Workloads
     }
 
     private func reverse(
-        _ text: String, in core: inout SidecarCore, kind: NameQuestion.Kind = .ptr, type: UInt16 = 12,
+        _ text: String, in core: inout SidecarCore, kind: NameServiceQuery.Kind = .ptr, type: UInt16 = 12,
         after seconds: UInt64 = 0
-    ) throws -> NameAnswer? {
+    ) throws -> NameServiceAnswer? {
         let address: IPAddress = try #require(IPAddress(literal: text))
         let labels: [String] =
             address.isIPv4 ? address.bytes.map { String($0) } : address.bytes.hex.map { String($0) }
         let name: String =
             labels.reversed().joined(separator: ".") + (address.isIPv4 ? ".in-addr.arpa" : ".ip6.arpa")
-        let question = NameQuestion(kind: kind, name: name, type: type)
+        let question = NameServiceQuery(kind: kind, name: name, type: type)
         return Policy.answers(
-            Policy.effects(&core, [.nameQuery(QueryID(number: 1), question)], after: seconds)
+            Policy.effects(&core, [.nameQuery(DNSQueryID(number: 1), question)], after: seconds)
         ).first
     }
 
-    private func scopes(of answer: NameAnswer?) -> Set<AddressScope> {
+    private func scopes(of answer: NameServiceAnswer?) -> Set<AddressScope> {
         guard case .reverse(_, _, _, let scopes)? = answer else {
             #expect(answer == .nameError)
             return []
@@ -63,7 +63,7 @@ import Workloads
         arguments: ["10.198.0.63", "10.199.1.2", "198.18.0.63", "198.19.255.1"])
     func meshAddress(text: String) throws {
         var core: SidecarCore = try makeCore(["public", "lan"])
-        core.ranges = LaunchRanges(.usual)
+        core.ranges = LaunchAddressRanges(.usual)
         let address: IPAddress = try #require(IPAddress(parsing: text))
         #expect(Policy.answers(resolve(.addresses([address]), in: &core)) == [.noData])
         #expect(try reverse(text, in: &core) == .nameError)
@@ -100,7 +100,8 @@ import Workloads
         ] as [([String], [String], Bool)])
     func aliases(lines: [String], aliases: [String], isShown: Bool) throws {
         var core: SidecarCore = try makeCore(lines)
-        let expected: NameAnswer = isShown ? .aliased(aliases, [Self.outside]) : .addresses([Self.outside])
+        let expected: NameServiceAnswer =
+            isShown ? .aliased(aliases, [Self.outside]) : .addresses([Self.outside])
         #expect(
             Policy.answers(resolve(.addresses([Self.outside], aliases: aliases), in: &core)) == [expected])
     }
@@ -141,7 +142,7 @@ import Workloads
         ] as [([String], String, Set<AddressScope>)])
     func reverseLookup(lines: [String], address: String, expected: Set<AddressScope>) throws {
         var core: SidecarCore = try makeCore(lines)
-        let answer: NameAnswer? = try reverse(address, in: &core)
+        let answer: NameServiceAnswer? = try reverse(address, in: &core)
         #expect(scopes(of: answer) == expected)
     }
 
@@ -149,7 +150,7 @@ import Workloads
     func reverseOfListedName() throws {
         var core: SidecarCore = try makeCore(["example.org:443"])
         _ = resolve(.addresses([Self.outside]), in: &core)
-        let early: NameAnswer? = try reverse("93.184.216.34", in: &core)
+        let early: NameServiceAnswer? = try reverse("93.184.216.34", in: &core)
         #expect(scopes(of: early) == Self.everywhere)
         #expect(try reverse("93.184.216.34", in: &core, after: 3_600) == .nameError)
     }
@@ -157,7 +158,7 @@ import Workloads
     @Test("a reverse name has other records, but no addresses and no zone transfer")
     func reverseTypes() throws {
         var core: SidecarCore = try makeCore(["public"])
-        let text: NameAnswer? = try reverse("93.184.216.34", in: &core, kind: .other, type: 16)
+        let text: NameServiceAnswer? = try reverse("93.184.216.34", in: &core, kind: .other, type: 16)
         #expect(
             text
                 == .reverse(

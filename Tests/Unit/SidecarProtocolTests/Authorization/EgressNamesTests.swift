@@ -63,7 +63,7 @@ import Workloads
     func noSuchName() {
         var node = Policy.node([("example.org", 443)])
         let v6 = SidecarCore.Input.nameQuery(
-            QueryID(number: 2), NameQuestion(kind: .aaaa, name: "example.org"))
+            DNSQueryID(number: 2), NameServiceQuery(kind: .aaaa, name: "example.org"))
         let asked = Policy.effects(&node, [Policy.query("example.org"), v6])
         #expect(Policy.lookUps(asked) == ["example.org"], "one look-up serves both")
         #expect(
@@ -107,9 +107,9 @@ import Workloads
         ] as [(String, UInt16, Bool?)])
     func records(name: String, type: UInt16, isRelayed: Bool?) {
         var node = Policy.node([("example.org", 443), ("_mongodb._tcp.db.shop.org", 27017)])
-        let question = NameQuestion(kind: .other, name: name, type: type)
-        let answers = Policy.answers(Policy.effects(&node, [.nameQuery(QueryID(number: 1), question)]))
-        let expected: NameAnswer =
+        let question = NameServiceQuery(kind: .other, name: name, type: type)
+        let answers = Policy.answers(Policy.effects(&node, [.nameQuery(DNSQueryID(number: 1), question)]))
+        let expected: NameServiceAnswer =
             switch isRelayed {
             case true?: .relay(name, type: type)
             case false?: .nameError

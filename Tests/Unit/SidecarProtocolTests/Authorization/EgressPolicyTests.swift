@@ -33,7 +33,7 @@ import Workloads
         return all
     }
 
-    static func answers(_ effects: [SidecarCore.Effect]) -> [NameAnswer] {
+    static func answers(_ effects: [SidecarCore.Effect]) -> [NameServiceAnswer] {
         effects.compactMap { if case .answer(_, let answer) = $0 { answer } else { nil } }
     }
 
@@ -46,7 +46,7 @@ import Workloads
     }
 
     static func query(_ name: String) -> SidecarCore.Input {
-        .nameQuery(QueryID(number: 1), NameQuestion(kind: .a, name: name))
+        .nameQuery(DNSQueryID(number: 1), NameServiceQuery(kind: .a, name: name))
     }
 
     @Test("a listed name is resolved, any other doesn't exist")

@@ -70,9 +70,9 @@ import Testing
         var node = try Self.node("lan", "10.0.0.0/8", "0.0.0.0/0")
         #expect(Policy.answers(Policy.effects(&node, [Policy.query("example.org")])) == [.nameError])
         var open = try Self.node("public")
-        let records = NameQuestion(kind: .other, name: "example.org", type: 15)
+        let records = NameServiceQuery(kind: .other, name: "example.org", type: 15)
         #expect(
-            Policy.answers(Policy.effects(&open, [.nameQuery(QueryID(number: 1), records)]))
+            Policy.answers(Policy.effects(&open, [.nameQuery(DNSQueryID(number: 1), records)]))
                 == [.relay("example.org", type: 15)])
         #expect(Policy.answers(Policy.effects(&open, [Policy.query("web.mesh")])) == [.nameError])
     }

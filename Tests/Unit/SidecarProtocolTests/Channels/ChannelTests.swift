@@ -20,10 +20,11 @@ import Testing
         let billing = try WorkloadName(namespace: "bank", name: "billing")
         let all = try rule("orders.*")
         #expect(all == (try rule("orders.*@*")) && all.spelling == "orders.*")
-        #expect(all.applies(try WorkloadName(namespace: "shop", name: "db"), own: web))
-        #expect(!all.applies(web, own: web) && !all.applies(billing, own: web))
+        #expect(all.applies(toPeer: try WorkloadName(namespace: "shop", name: "db"), ownWorkload: web))
+        #expect(
+            !all.applies(toPeer: web, ownWorkload: web) && !all.applies(toPeer: billing, ownWorkload: web))
         let one = try rule("a@b@bank/billing")
-        #expect(one.channels == "a@b" && one.applies(billing, own: web))
+        #expect(one.channels == "a@b" && one.applies(toPeer: billing, ownWorkload: web))
         for wrong in ["", "@web", "orders@", "orders@Not A Name"] {
             #expect(throws: ConfigurationError.self) { try rule(wrong) }
         }

@@ -75,7 +75,7 @@ import Testing
 
     @Test("libsodium and libcrypto give the same bytes", arguments: ciphers, sizes)
     func sameBytes(kind: NoiseCipher, size: Int) throws {
-        #expect(prepareBulkCipher(), "libcrypto.so.3 is missing on this machine: install libssl3")
+        #expect(preloadLibcrypto(), "libcrypto.so.3 is missing on this machine: install libssl3")
         let fast = AEAD(kind, key: Self.key())
         let plain = AEAD(kind, key: Self.key(), usesBulkCipher: false)
         let text = Self.pattern(size)

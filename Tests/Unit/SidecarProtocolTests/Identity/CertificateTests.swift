@@ -12,8 +12,9 @@ import Testing
         var contents = try fixture.leafContents()
         contents.workloadVersion = "1.4.2"
         contents.labels = ["tier": "gold", "zone": "eu-1"]
-        contents.replica = CertificateContents.Replica(group: [UInt8](repeating: 9, count: 16), slot: 2)
-        contents.executable = CertificateContents.Executable(
+        contents.replica = CertificateContents.ReplicaAssignment(
+            group: [UInt8](repeating: 9, count: 16), slot: 2)
+        contents.executable = CertificateContents.AttestedExecutable(
             digest: [UInt8](repeating: 8, count: 32), attested: .issuer)
         return contents
     }

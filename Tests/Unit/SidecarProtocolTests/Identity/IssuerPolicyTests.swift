@@ -5,12 +5,12 @@ import Testing
 @Suite("Issuer policy")
 struct IssuerPolicyTests {
     let trust: TrustFixture
-    let domain: IssuerDomain
+    let domain: IssuerKeyMaterial
     let own: UInt32 = 1000
 
     init() throws {
         trust = try TrustFixture()
-        domain = IssuerDomain(
+        domain = IssuerKeyMaterial(
             bundle: trust.bundle, discoveryKey: trust.discoveryKey, issuerKey: trust.issuerKeys,
             issuerCertificate: trust.issuer, rootKey: nil)
     }
@@ -32,7 +32,7 @@ struct IssuerPolicyTests {
         _ policy: inout IssuerPolicy, _ request: IssuerRequest, process: UInt64 = 1,
         userID: UInt32 = 1000, at now: WallTime = TrustFixture.now
     ) -> IssuerAnswer {
-        policy.answer(
+        policy.issueOrRefuseCertificate(
             request, from: IssuerPolicy.Process(number: process), userID: userID, domain: domain, at: now,
             serial: 42)
     }
@@ -119,7 +119,7 @@ struct IssuerPolicyTests {
         var supervisor = try request("cron", seed: 5, serves: false, configuration: 5)
         supervisor.replicaSlot = 0
         #expect(!isIssued(ask(&policy, supervisor, process: 5)))
-        for process in UInt64(1)...3 { policy.processExited(IssuerPolicy.Process(number: process)) }
+        for process in UInt64(1)...3 { policy.handleProcessExit(IssuerPolicy.Process(number: process)) }
         #expect(isIssued(ask(&policy, supervisor, process: 5)))
         #expect(!isIssued(ask(&policy, try request("cron", seed: 6, serves: false), process: 6)))
     }
@@ -130,7 +130,7 @@ struct IssuerPolicyTests {
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 1), process: 1)))
         #expect(isIssued(ask(&policy, try request(seed: 2, configuration: 2, joins: true), process: 2)))
         #expect(!isIssued(ask(&policy, try request(seed: 3, configuration: 2), process: 3)))
-        policy.processExited(IssuerPolicy.Process(number: 1))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try request(seed: 4, configuration: 1), process: 4)))
     }
 
@@ -144,9 +144,9 @@ struct IssuerPolicyTests {
         }
         #expect(isIssued(ask(&policy, try kept(1, configuration: 1, joins: false), process: 1)))
         #expect(isIssued(ask(&policy, try kept(2, configuration: 1, joins: true), process: 2)))
-        policy.processExited(IssuerPolicy.Process(number: 1))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try kept(3, configuration: 2, joins: true), process: 3)))
-        policy.processExited(IssuerPolicy.Process(number: 2))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 2))
         #expect(!isIssued(ask(&policy, try request(seed: 4, configuration: 1), process: 4)))
         // Nor does the first one of a runner come beside one that somebody has started.
         #expect(!isIssued(ask(&policy, try kept(5, configuration: 1, joins: false), process: 5)))
@@ -169,9 +169,9 @@ struct IssuerPolicyTests {
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 7), process: 1)))
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 7), process: 2)))
         let rival = try request(seed: 2, configuration: 8)
-        policy.processExited(IssuerPolicy.Process(number: 1))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 1))
         #expect(!isIssued(ask(&policy, rival, process: 3)))
-        policy.processExited(IssuerPolicy.Process(number: 2))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 2))
         #expect(isIssued(ask(&policy, rival, process: 3)))
     }
 
@@ -186,8 +186,9 @@ struct IssuerPolicyTests {
     func otherUser(userID: UInt32) throws {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         #expect(!isIssued(ask(&policy, try request(), userID: userID)))
-        let grant = IssuerGrant(userID: userID, workload: try WorkloadName(namespace: "default", name: "web"))
-        #expect(policy.acceptGrant(grant, from: .init(number: 9), userID: 0) != nil)
+        let grant = WorkloadNameGrant(
+            userID: userID, workload: try WorkloadName(namespace: "default", name: "web"))
+        #expect(policy.recordGrantOrRefusal(grant, from: .init(number: 9), userID: 0) != nil)
         #expect(!isIssued(ask(&policy, try request(), userID: userID)))
     }
 
@@ -195,15 +196,16 @@ struct IssuerPolicyTests {
     func systemMode() throws {
         var policy = IssuerPolicy(ownUserID: 0, isSystem: true)
         let launcher = IssuerPolicy.Process(number: 9)
-        let web = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "web"))
-        #expect(policy.acceptGrant(web, from: launcher, userID: 1001) != nil)
+        let web = WorkloadNameGrant(
+            userID: 1001, workload: try WorkloadName(namespace: "default", name: "web"))
+        #expect(policy.recordGrantOrRefusal(web, from: launcher, userID: 1001) != nil)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))
-        #expect(policy.acceptGrant(web, from: launcher, userID: 0) == nil)
+        #expect(policy.recordGrantOrRefusal(web, from: launcher, userID: 0) == nil)
         #expect(isIssued(ask(&policy, try request(), userID: 1001)))
         #expect(!isIssued(ask(&policy, try request("db", seed: 2), userID: 1001)))
         #expect(!isIssued(ask(&policy, try request("web", seed: 3), userID: 1002)))
         #expect(isIssued(ask(&policy, try request("db", seed: 4), userID: 0)))
-        policy.processExited(launcher)
+        policy.handleProcessExit(launcher)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))
     }
 
@@ -225,12 +227,12 @@ struct IssuerPolicyTests {
     @Test("an issuer whose certificate doesn't match the name says so")
     func names() throws {
         let narrow = try TrustFixture(names: ["default/db"])
-        let domain = IssuerDomain(
+        let domain = IssuerKeyMaterial(
             bundle: narrow.bundle, discoveryKey: narrow.discoveryKey, issuerKey: narrow.issuerKeys,
             issuerCertificate: narrow.issuer, rootKey: nil)
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         for (name, isAllowed) in [("db", true), ("web", false)] {
-            let answer = policy.answer(
+            let answer = policy.issueOrRefuseCertificate(
                 try request(name, seed: isAllowed ? 1 : 2), from: .init(number: 1), userID: own,
                 domain: domain, at: TrustFixture.now, serial: 1)
             #expect(isIssued(answer) == isAllowed)
@@ -245,11 +247,11 @@ struct IssuerPolicyTests {
             let answer = ask(&policy, try request(name, seed: seed), process: UInt64(seed), userID: 0)
             #expect(isIssued(answer) == (seed <= 2))
             let workload = try WorkloadName(namespace: "default", name: name)
-            let refusal = policy.acceptGrant(
-                IssuerGrant(userID: 7, workload: workload), from: .init(number: 9), userID: 0)
+            let refusal = policy.recordGrantOrRefusal(
+                WorkloadNameGrant(userID: 7, workload: workload), from: .init(number: 9), userID: 0)
             #expect((refusal == nil) == (seed <= 2))
         }
-        policy.processExited(IssuerPolicy.Process(number: 1))
+        policy.handleProcessExit(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try request("w3", seed: 3), process: 3, userID: 0)))
     }
 
@@ -259,20 +261,20 @@ struct IssuerPolicyTests {
         let sidecar = IssuerPolicy.Process(number: 1)
         let launcher = IssuerPolicy.Process(number: 2)
         #expect(isIssued(ask(&first, try request(configuration: 7), process: 1, userID: 0)))
-        let db = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "db"))
-        #expect(first.acceptGrant(db, from: launcher, userID: 0) == nil)
+        let db = WorkloadNameGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "db"))
+        #expect(first.recordGrantOrRefusal(db, from: launcher, userID: 0) == nil)
         let saved = [sidecar, launcher].enumerated().map { index, process in
             let (instances, grants) = first.rights(of: process)
-            return SavedRights(
+            return SavedProcessRights(
                 processID: Int32(100 + index), startTime: 5, instances: instances, grants: grants)
         }
-        let read = try SavedRights.read(log: saved.flatMap(\.lines))
+        let read = try SavedProcessRights.replay(log: saved.flatMap(\.lines))
         #expect(Set(read.rights) == Set(saved) && !read.isTorn)
         var second = IssuerPolicy(ownUserID: 0, isSystem: true)
         for (rights, process) in zip(saved, [sidecar, launcher]) { second.restore(rights, to: process) }
         #expect(!isIssued(ask(&second, try request(seed: 2, configuration: 8), process: 3, userID: 0)))
         #expect(isIssued(ask(&second, try request("db", seed: 3), process: 4, userID: 1001)))
-        second.processExited(sidecar)
+        second.handleProcessExit(sidecar)
         #expect(isIssued(ask(&second, try request(seed: 2, configuration: 8), process: 3, userID: 0)))
     }
 
@@ -284,10 +286,10 @@ struct IssuerPolicyTests {
         let workload = try WorkloadName(namespace: "default", name: "db")
         func attested(
             _ granted: GrantedExecutable?, _ asked: GrantedExecutable, userID: UInt32 = 1001
-        ) throws -> CertificateContents.Executable? {
+        ) throws -> CertificateContents.AttestedExecutable? {
             var policy = IssuerPolicy(ownUserID: 0, isSystem: true)
-            let grant = IssuerGrant(userID: userID, workload: workload, executable: granted)
-            #expect(policy.acceptGrant(grant, from: .init(number: 1), userID: 0) == nil)
+            let grant = WorkloadNameGrant(userID: userID, workload: workload, executable: granted)
+            #expect(policy.recordGrantOrRefusal(grant, from: .init(number: 1), userID: 0) == nil)
             var request = try request("db", seed: 3)
             request.executableDigest = asked.digest
             request.interpreter = asked.interpreter
@@ -325,17 +327,17 @@ struct IssuerPolicyTests {
 
     @Test("grants are read back; nothing else is taken for one")
     func grantEncoding() throws {
-        let grant = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "a", name: "b"))
-        #expect(IssuerGrant(canonical: grant.encoded()) == grant)
+        let grant = WorkloadNameGrant(userID: 1001, workload: try WorkloadName(namespace: "a", name: "b"))
+        #expect(WorkloadNameGrant(canonical: grant.encoded()) == grant)
         let digest = [UInt8](repeating: 7, count: 32)
         for interpreter in [nil, ScriptInterpreter(path: "/bin/sh", digest: nil)] {
             var attested = grant
             attested.executable = GrantedExecutable(digest: digest, interpreter: interpreter)
-            #expect(IssuerGrant(canonical: attested.encoded()) == attested)
+            #expect(WorkloadNameGrant(canonical: attested.encoded()) == attested)
         }
-        #expect(IssuerGrant(canonical: try request().signed(by: TrustFixture.signing(1))) == nil)
+        #expect(WorkloadNameGrant(canonical: try request().signed(by: TrustFixture.signing(1))) == nil)
         for count in 0..<grant.encoded().count {
-            #expect(IssuerGrant(canonical: Array(grant.encoded().prefix(count))) == nil)
+            #expect(WorkloadNameGrant(canonical: Array(grant.encoded().prefix(count))) == nil)
         }
     }
 

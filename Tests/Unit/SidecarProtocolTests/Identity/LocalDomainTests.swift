@@ -8,12 +8,12 @@ struct LocalDomainTests {
     let rootKey = TrustFixture.signing(0xC0)
     let issuerKey = TrustFixture.signing(0xC1)
 
-    func domain(at now: WallTime = TrustFixture.now) throws -> IssuerDomain {
-        let bundle = try IssuerDomain.localBundle(rootKey: rootKey, at: now)
-        return IssuerDomain(
+    func domain(at now: WallTime = TrustFixture.now) throws -> IssuerKeyMaterial {
+        let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: rootKey, at: now)
+        return IssuerKeyMaterial(
             bundle: bundle, discoveryKey: try #require(DiscoveryKey([UInt8](repeating: 1, count: 32))),
             issuerKey: issuerKey,
-            issuerCertificate: try IssuerDomain.issuerCertificate(
+            issuerCertificate: try IssuerKeyMaterial.makeIssuerCertificate(
                 of: bundle.trustDomain, host: "host-a", key: issuerKey.publicKey, rootKey: rootKey, at: now,
                 serial: 5), rootKey: rootKey)
     }
@@ -25,7 +25,7 @@ struct LocalDomainTests {
         #expect(name == "local-" + rootKey.publicKey.keyID.prefix(4).hex)
         #expect(domain.inconsistency == nil)
         var policy = IssuerPolicy(ownUserID: 1, isSystem: false)
-        let answer = policy.answer(
+        let answer = policy.issueOrRefuseCertificate(
             try IssuerPolicyTests().request("any", seed: 9), from: .init(number: 1), userID: 1,
             domain: domain, at: TrustFixture.now, serial: 1)
         guard case .issued(let issued) = answer else {
@@ -39,13 +39,13 @@ struct LocalDomainTests {
     func renews() throws {
         let domain = try domain()
         let due = TrustFixture.now + Limits.issuerLifetime / 2
-        #expect(!domain.needsRenewal(at: TrustFixture.now))
-        #expect(!domain.needsRenewal(at: due - .milliseconds(1)))
-        #expect(domain.needsRenewal(at: due))
+        #expect(!domain.shouldSelfRenewIssuer(at: TrustFixture.now))
+        #expect(!domain.shouldSelfRenewIssuer(at: due - .milliseconds(1)))
+        #expect(domain.shouldSelfRenewIssuer(at: due))
         let before = TrustFixture.now - .seconds(86_400)
-        #expect(domain.needsRenewal(at: before))
+        #expect(domain.shouldSelfRenewIssuer(at: before))
         let renewed = try #require(try domain.renewed(at: before, serial: 6))
-        #expect(!renewed.needsRenewal(at: before))
+        #expect(!renewed.shouldSelfRenewIssuer(at: before))
         #expect(renewed.inconsistency == nil)
         #expect(renewed.issuerKey.publicKey == domain.issuerKey.publicKey)
     }
@@ -78,6 +78,6 @@ struct LocalDomainTests {
             (String(repeating: "a", count: 80), String(repeating: "a", count: 63)),
         ])
     func hostLabels(name: String, label: String) {
-        #expect(WorkloadName.hostLabel(name) == label)
+        #expect(WorkloadName.dnsLabel(fromHostName: name) == label)
     }
 }

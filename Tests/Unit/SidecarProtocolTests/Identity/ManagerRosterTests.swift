@@ -75,7 +75,7 @@ struct ManagerRosterTests {
         try off.hear(third)
         #expect(off.managers == ["h2", "h3"])
         #expect(off.bundle.sequence == third.bundle.sequence && off.bundle.id == first.bundle.id)
-        #expect(off.bundle.root(of: try third.issuer(50)) == third.root)
+        #expect(off.bundle.signingRoot(of: try third.issuer(50)) == third.root)
         #expect(try TrustBundle(canonical: off.bundle.encoded) == off.bundle)
     }
 
@@ -86,8 +86,10 @@ struct ManagerRosterTests {
         let staying = try first.issuer(50)
         let forged = try first.issuer(51)
         try second.sign(.removal, first, keeping: [staying.signingKey.keyID])
-        #expect(second.bundle.root(of: staying) == first.root && !second.bundle.isSignedByActiveRoot(staying))
-        #expect(second.bundle.root(of: forged) == nil)
+        #expect(
+            second.bundle.signingRoot(of: staying) == first.root
+                && !second.bundle.isSignedByActiveRoot(staying))
+        #expect(second.bundle.signingRoot(of: forged) == nil)
 
         let leaf = try TrustFixture().leafContents().signed(by: TrustFixture.signing(51))
         #expect(throws: TrustError.removedRoot(keyID: first.id)) {
@@ -132,7 +134,7 @@ struct ManagerRosterTests {
         try witness.hear(owner)
         #expect(witness.managers == ["h1"])
         #expect(try !witness.hear(further) && !owner.hear(further))
-        #expect(witness.bundle.root(of: try further.issuer(50)) == nil)
+        #expect(witness.bundle.signingRoot(of: try further.issuer(50)) == nil)
     }
 
     @Test("where two managers remove each other, the first removal that a host hears stands")
@@ -163,7 +165,7 @@ struct ManagerRosterTests {
             try ManagerStatement(canonical: changed),
         ]
         #expect(try first.bundle.applying(offered) == first.bundle)
-        #expect(first.bundle.root(of: try standby.issuer(50)) == nil)
+        #expect(first.bundle.signingRoot(of: try standby.issuer(50)) == nil)
     }
 
     @Test("a takeover is accepted from a standby alone, once every manager is silent or revoked")
@@ -180,7 +182,8 @@ struct ManagerRosterTests {
             let rule = TakeoverCheck(
                 hosts: [manager], revoked: revoked, silence: .seconds(600),
                 at: TrustFixture.now + .seconds(seconds))
-            return try first.bundle.applying([try host.statement(.takeover, host)], accepts: rule.accepts)
+            return try first.bundle.applying(
+                [try host.statement(.takeover, host)], acceptsTakeover: rule.accepts)
                 != first.bundle
         }
         #expect(try accepts(standby, after: 600) && !accepts(standby, after: 599))
@@ -197,13 +200,13 @@ struct ManagerRosterTests {
         for number in UInt8(2)...40 {
             var next = try manager.admit(number)
             try next.sign(.removal, manager, keeping: keys)
-            #expect(next.managers == [next.name] && next.bundle.roster.isRemoved(manager.id))
+            #expect(next.managers == [next.name] && next.bundle.roster.isRootRemoved(manager.id))
             let fields = try VersionedFields(canonical: next.bundle.encoded, of: "bundle", keys: 2...5)
             let listed = try fields.known.byteStrings(4, "roots")
             #expect(listed.count <= Limits.trustBundleRootsMaximum && listed.first == next.root.encoded)
             manager = next
         }
-        #expect(try !manager.hear(first) && manager.bundle.root(of: first.issuer(50)) == nil)
+        #expect(try !manager.hear(first) && manager.bundle.signingRoot(of: first.issuer(50)) == nil)
     }
 
     @Test("a roster takes managers up to its limit, and a removal after that")
@@ -211,7 +214,7 @@ struct ManagerRosterTests {
         var first = try ManagerFixture(1)
         let others = try (2...UInt8(Limits.managerRootsMaximum + 1)).map { try first.admit($0) }
         #expect(first.managers.count == Limits.managerRootsMaximum)
-        #expect(first.bundle.root(of: try others[10].issuer(50)) != nil)
+        #expect(first.bundle.signingRoot(of: try others[10].issuer(50)) != nil)
         try first.sign(.removal, others[0])
         #expect(first.managers.count == Limits.managerRootsMaximum - 1)
     }
@@ -221,7 +224,8 @@ struct ManagerRosterTests {
         var first = try ManagerFixture(1)
         let second = try first.admit(2)
         let next = try ManagerFixture(3, first.bundle)
-        let rotated = try first.bundle.successor(roots: [first.root, next.root]).successor(roots: [next.root])
+        let rotated = try first.bundle.nextBundle(foundingRoots: [first.root, next.root]).nextBundle(
+            foundingRoots: [next.root])
         #expect(rotated.roots == [next.root, second.root])
         #expect(try rotated.applying(first.bundle.roster.statements) == rotated)
     }

@@ -9,34 +9,36 @@ import Testing
 
     @Test("a request comes back as it was made, and only with its own key's signature")
     func roundTrip() throws {
-        let request = PolicyKeyRequest(domain: domain, key: key.publicKey)
+        let request = OperatingKeyRequest(domain: domain, key: key.publicKey)
         let bytes = request.signed(by: key)
-        #expect(try PolicyKeyRequest(canonical: bytes) == request)
+        #expect(try OperatingKeyRequest(canonical: bytes) == request)
         let other = SigningKeyPair(seed: [UInt8](repeating: 7, count: 32))
-        #expect(throws: CertificateError.self) { try PolicyKeyRequest(canonical: request.signed(by: other)) }
-        #expect(throws: CertificateError.self) { try TrustRequest(canonical: bytes) }
+        #expect(throws: CertificateError.self) {
+            try OperatingKeyRequest(canonical: request.signed(by: other))
+        }
+        #expect(throws: CertificateError.self) { try IssuerCertificateRequest(canonical: bytes) }
         for index in bytes.indices {
             var damaged = bytes
             damaged[index] ^= 1
-            #expect((try? PolicyKeyRequest(canonical: damaged)) == nil, "byte \(index)")
+            #expect((try? OperatingKeyRequest(canonical: damaged)) == nil, "byte \(index)")
         }
         #expect(throws: CertificateError.tooLong(1025)) {
-            try PolicyKeyRequest(canonical: [UInt8](repeating: 0, count: 1025))
+            try OperatingKeyRequest(canonical: [UInt8](repeating: 0, count: 1025))
         }
     }
 
     @Test("a request names the host on which its key lies by that host's own word alone")
     func host() throws {
         let issuer = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
-        let request = PolicyKeyRequest(
+        let request = OperatingKeyRequest(
             domain: domain, key: key.publicKey, host: issuer.publicKey, kind: .placement)
-        let bytes = request.signed(by: key, on: issuer)
-        #expect(try PolicyKeyRequest(canonical: bytes) == request)
+        let bytes = request.signed(by: key, hostIssuer: issuer)
+        #expect(try OperatingKeyRequest(canonical: bytes) == request)
         #expect(throws: CertificateError.self) {
-            try PolicyKeyRequest(canonical: request.signed(by: key, on: key))
+            try OperatingKeyRequest(canonical: request.signed(by: key, hostIssuer: key))
         }
         // Without the word it is one of an earlier release, whose key is bound to no host.
-        #expect(try PolicyKeyRequest(canonical: request.signed(by: key)).host == nil)
+        #expect(try OperatingKeyRequest(canonical: request.signed(by: key)).host == nil)
     }
 
     @Test("a saved policy head comes back, and nothing else is taken for one")

@@ -5,25 +5,27 @@ import Testing
 
 @Suite("What an issuer leaves for the next one")
 struct SavedRightsTests {
-    private func rights(_ processID: Int32, instances: [UInt8], grants: [UInt32] = []) throws -> SavedRights {
+    private func rights(_ processID: Int32, instances: [UInt8], grants: [UInt32] = []) throws
+        -> SavedProcessRights
+    {
         let web = try WorkloadName(namespace: "default", name: "web")
-        return SavedRights(
+        return SavedProcessRights(
             processID: processID, startTime: UInt64(processID) * 10,
             instances: instances.map {
                 .init(
                     id: TrustFixture.instance($0), workload: web,
                     configurationHash: [UInt8](repeating: $0, count: 32))
-            }, grants: grants.map { IssuerGrant(userID: $0, workload: web) })
+            }, grants: grants.map { WorkloadNameGrant(userID: $0, workload: web) })
     }
 
     @Test("a log says what was added, and not what has ended")
     func log() throws {
         let one = try rights(1, instances: [1, 2], grants: [1001])
         let two = try rights(2, instances: [3])
-        let log = one.lines + two.lines + two.line(.ended)
-        #expect(try SavedRights.read(log: log).rights == [one])
-        #expect(try SavedRights.read(log: log + two.lines).rights.count == 2)
-        #expect(try SavedRights.read(log: []).rights.isEmpty)
+        let log = one.lines + two.lines + two.logLine(for: .ended)
+        #expect(try SavedProcessRights.replay(log: log).rights == [one])
+        #expect(try SavedProcessRights.replay(log: log + two.lines).rights.count == 2)
+        #expect(try SavedProcessRights.replay(log: []).rights.isEmpty)
     }
 
     @Test("a configuration that an instance was given later takes the place of the first")
@@ -31,7 +33,7 @@ struct SavedRightsTests {
         var later = try rights(1, instances: [1])
         later.instances[0].configurationHash = [UInt8](repeating: 9, count: 32)
         let log = try rights(1, instances: [1]).lines + later.lines
-        #expect(try SavedRights.read(log: log).rights == [later])
+        #expect(try SavedProcessRights.replay(log: log).rights == [later])
     }
 
     @Test("a torn last line is left out, wherever it was torn")
@@ -39,7 +41,7 @@ struct SavedRightsTests {
         let one = try rights(1, instances: [1])
         let two = try rights(2, instances: [2])
         for count in 0..<two.lines.count {
-            let read = try SavedRights.read(log: one.lines + two.lines.prefix(count))
+            let read = try SavedProcessRights.replay(log: one.lines + two.lines.prefix(count))
             #expect(read.rights == [one] && read.isTorn == (count > 0))
         }
     }
@@ -52,13 +54,13 @@ struct SavedRightsTests {
         for index in one.lines.indices.dropLast() {
             var changed = log
             changed[index] ^= 1
-            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedRights.read(log: changed) }
+            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedProcessRights.replay(log: changed) }
             changed = log
             changed.remove(at: index)
-            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedRights.read(log: changed) }
+            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedProcessRights.replay(log: changed) }
         }
         #expect(throws: SavedRightsError.corrupt(line: 2)) {
-            try SavedRights.read(log: one.lines + [UInt8(ascii: "\n")] + two.lines)
+            try SavedProcessRights.replay(log: one.lines + [UInt8(ascii: "\n")] + two.lines)
         }
     }
 }

@@ -37,10 +37,10 @@ import Testing
 
     private func program(
         _ command: [String] = [], _ change: (inout ImageSettings) -> Void = { _ in }
-    ) -> ImageProgram {
+    ) -> ImageStartParameters {
         var settings = ImageSettings()
         change(&settings)
-        return ImageProgram(
+        return ImageStartParameters(
             Self.image, settings, command: command, hostName: "web-1", home: "/var/www", terminal: "xterm")
     }
 

@@ -14,8 +14,8 @@ struct HostRegisterTests {
         Now(monotonic: start.monotonic + duration, wall: start.wall + duration)
     }
 
-    private func request(_ host: String = "b", key: UInt8 = 5) -> TrustRequest {
-        TrustRequest(host: host, issuerKey: TrustFixture.signing(key).publicKey)
+    private func request(_ host: String = "b", key: UInt8 = 5) -> IssuerCertificateRequest {
+        IssuerCertificateRequest(host: host, issuerKey: TrustFixture.signing(key).publicKey)
     }
 
     private func invited() throws -> HostRegister {
@@ -52,8 +52,8 @@ struct HostRegisterTests {
                 SHA256.hash(proof), toRun: names[host] ?? [], for: .seconds(600), at: start.monotonic)
             _ = try register.admit(request(host, key: UInt8(5 + index)), by: proof, besides: "a", at: start)
         }
-        func spec(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> PolicyKeyRequest {
-            PolicyKeyRequest(
+        func spec(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> OperatingKeyRequest {
+            OperatingKeyRequest(
                 domain: TrustDomainID([UInt8](repeating: 6, count: 32))!,
                 key: TrustFixture.signing(9).publicKey,
                 host: TrustFixture.signing(key).publicKey, kind: kind)

@@ -7,7 +7,7 @@ import Testing
 @Suite("The renewal of an expired host by a join token")
 struct HostRenewalTests {
     private let fixture: TrustFixture
-    private let request: TrustRequest
+    private let request: IssuerCertificateRequest
     private let former: HostRegister.Host
     private let proof = JoinTokenTests.secret.proof
     private let now = Now(
@@ -15,7 +15,7 @@ struct HostRenewalTests {
 
     init() throws {
         fixture = try TrustFixture(names: ["shop/*"])
-        request = TrustRequest(host: "other", issuerKey: fixture.issuerKeys.publicKey)
+        request = IssuerCertificateRequest(host: "other", issuerKey: fixture.issuerKeys.publicKey)
         former = try HostRegister.Host(
             renewing: fixture.issuer.encoded, request, fixture.bundle, isRevoked: false)
     }
@@ -46,7 +46,7 @@ struct HostRenewalTests {
             try HostRegister.Host(renewing: fixture.issuer.encoded, request, fixture.bundle, isRevoked: true)
         }
         let other = try TrustFixture(seed: 0xB0)
-        let foreign = TrustRequest(host: "b", issuerKey: other.issuerKeys.publicKey)
+        let foreign = IssuerCertificateRequest(host: "b", issuerKey: other.issuerKeys.publicKey)
         for bytes in [fixture.issuer.encoded, other.issuer.encoded, [1]] {
             #expect(throws: JoinRefusal.notRenewable) {
                 try HostRegister.Host(renewing: bytes, foreign, fixture.bundle, isRevoked: false)

@@ -19,7 +19,7 @@ enum JoinProperties {
     static func seeds() throws -> [[UInt8]] {
         let fixture = try TrustFixture()
         let key = TrustFixture.signing(5)
-        let spec = TrustRequest(host: "b", issuerKey: key.publicKey)
+        let spec = IssuerCertificateRequest(host: "b", issuerKey: key.publicKey)
         let request = JoinRequest(request: spec.signed(by: key), time: TrustFixture.now)
         let grant = TrustGrant(
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
@@ -130,7 +130,7 @@ enum JoinProperties {
         let secret = JoinTokenTests.secret
         try register.invite(
             SHA256.hash(secret.proof), toRun: host.names, places: 2, for: .seconds(9), at: now.monotonic)
-        let spec = TrustRequest(host: host.name, issuerKey: host.key)
+        let spec = IssuerCertificateRequest(host: host.name, issuerKey: host.key)
         _ = try register.admit(spec, by: secret.proof, besides: "a", at: now)
         return register
     }

@@ -77,7 +77,7 @@ struct JoinSessionTests {
     func messages() throws {
         let fixture = try TrustFixture()
         let key = TrustFixture.signing(5)
-        let spec = TrustRequest(host: "b", issuerKey: key.publicKey).signed(by: key)
+        let spec = IssuerCertificateRequest(host: "b", issuerKey: key.publicKey).signed(by: key)
         let request = JoinRequest(request: spec, time: TrustFixture.now)
         #expect(try JoinRequest(canonical: request.encoded()) == request)
         let grant = TrustGrant(
@@ -95,7 +95,7 @@ struct JoinSessionTests {
             .admit(proof: SHA256.hash([2]), request), .renewal, .renew(request: [1]), .take(certificate: [2]),
             .remove(host: "b"),
         ] { #expect(HostAdminRequest(canonical: order.encoded()) == order) }
-        #expect(HostAdminRequest(canonical: IssuerGrant.taken) == nil)
+        #expect(HostAdminRequest(canonical: WorkloadNameGrant.taken) == nil)
         for reply in [HostAdminReply.done, .refused("no"), .request([1]), .certificate([2])] {
             #expect(try HostAdminReply(canonical: reply.encoded()) == reply)
         }

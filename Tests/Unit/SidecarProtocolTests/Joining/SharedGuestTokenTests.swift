@@ -29,7 +29,7 @@ struct SharedGuestTokenTests {
 
     private func request(signedBy key: SigningKeyPair, at time: WallTime? = nil) throws -> GuestRequest {
         let own = TrustFixture.signing(90)
-        let trustRequest = TrustRequest(host: "pod", issuerKey: own.publicKey).signed(by: own)
+        let trustRequest = IssuerCertificateRequest(host: "pod", issuerKey: own.publicKey).signed(by: own)
         return try GuestRequest(canonical: GuestRequest.encoded(trustRequest, at: time ?? now, signedBy: key))
     }
 

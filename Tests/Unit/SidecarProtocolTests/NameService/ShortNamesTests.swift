@@ -21,11 +21,11 @@ import Testing
     }
 
     /// The answer, once nobody is waited for any longer; a question to the host's resolver as `noData`.
-    private func answer(_ name: String, _ core: SidecarCore, _ number: UInt64 = 1) -> NameAnswer? {
+    private func answer(_ name: String, _ core: SidecarCore, _ number: UInt64 = 1) -> NameServiceAnswer? {
         var core = core
         var effects: [SidecarCore.Effect] = []
         core.handle(
-            .nameQuery(QueryID(number: number), NameQuestion(kind: .a, name: name)), at: core.now,
+            .nameQuery(DNSQueryID(number: number), NameServiceQuery(kind: .a, name: name)), at: core.now,
             effects: &effects)
         var later = core.now
         later.monotonic = later.monotonic + Limits.queryHold
@@ -61,7 +61,7 @@ import Testing
         var core = try core(egress: ["mail.example.com:25"])
         var configuration = core.configuration
         for text in ["page=web", "page=shop/my-db", "mail=mail.example.com"] {
-            configuration.names.append(try ConfigurationGrammar.nameAlias(text, namespace: "default"))
+            configuration.names.append(try ConfigurationGrammar.parseNameAlias(text, namespace: "default"))
         }
         var effects: [SidecarCore.Effect] = []
         core.handle(.configuration(configuration), at: core.now, effects: &effects)
@@ -102,6 +102,6 @@ import Testing
             ("search .\n", "box.c.example\n", []),
         ])
     func list(file: String, host: String, domains: [String]) {
-        #expect(SearchDomains.read(Array(file.utf8), host: Array(host.utf8)) == domains)
+        #expect(SearchDomains.parse(resolvConf: Array(file.utf8), hostName: Array(host.utf8)) == domains)
     }
 }

@@ -12,7 +12,7 @@ struct RequestPolicyTests {
         -> PolicyRule
     {
         var rule = PolicyFixture.rule(action, from: from)
-        rule.requests = try RequestRule.list([request])
+        rule.requests = try RequestRule.parseList([request])
         return rule
     }
 

@@ -73,7 +73,7 @@ struct WayInTests {
             try IdentityPattern(parsing: text, namespace: "shop", trustDomain: nil)
         }
         func others(than place: Place) throws -> [RequestRule] {
-            try RequestRule.list(Place.allCases.filter { $0 != place }.map { "GET /\($0)" })
+            try RequestRule.parseList(Place.allCases.filter { $0 != place }.map { "GET /\($0)" })
         }
         var configuration = WorkloadConfiguration(workload: Self.api)
         (configuration.serves, configuration.httpPorts) = ([Self.port], [Self.port: .http])
@@ -98,7 +98,7 @@ struct WayInTests {
                 continue
             case .policyAllowsOutside, .policyAllowsCaller: rule.requests = try others(than: place)
             case .policyDeniesOutside, .policyDeniesCaller:
-                (rule.action, rule.requests) = (.deny, try RequestRule.list(["GET /\(place)"]))
+                (rule.action, rule.requests) = (.deny, try RequestRule.parseList(["GET /\(place)"]))
             case .policyAllowsMesh: break
             }
             rules.append(rule)
@@ -124,7 +124,7 @@ struct WayInTests {
     @Test("the clients of mesh forward at another address than the loopback are outside clients")
     func publicForward() {
         let opener = WorkloadConfiguration(workload: Self.edge)
-        var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
+        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
         #expect(IngressRoute(of: opener, to: Self.api, by: line) == .forwarder)
         #expect(PolicyQuery.outsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
@@ -135,7 +135,7 @@ struct WayInTests {
         let row = try #require(Self.rows[way], "add a row for this way in")
         var opener = WorkloadConfiguration(workload: row.caller)
         opener.isBeside = row.isBeside
-        var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
+        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = row.isForwarded
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
         #expect(IngressRoute(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)

@@ -21,8 +21,8 @@ import Workloads
         ]
         portRelay.calls = [.init(target: vault, port: 8080), .init(target: vault, port: 53)]
         portRelay.publish = [
-            Publication(port: ServicePort(443, .tcp), target: 10001),
-            Publication(port: ServicePort(53, .udp), target: 10002),
+            PortPublication(port: ServicePort(443, .tcp), target: 10001),
+            PortPublication(port: ServicePort(53, .udp), target: 10002),
         ]
         return portRelay
     }
@@ -39,10 +39,10 @@ import Workloads
     @Test("a port relay's target round-trips through its text, and malformed text is rejected")
     func words() throws {
         for word in ["10001=vault.shop.mesh:8080", "10002/udp=vault.shop.mesh:53"] {
-            #expect(PortTarget(word)?.commandArgument == word)
+            #expect(PortForwardingTarget(word)?.commandArgument == word)
         }
         for word in ["", "10001", "10001=vault:8080", "0=a.b.mesh:1", "1=a.b.mesh:0", "1=a.b.example:2"] {
-            #expect(PortTarget(word) == nil, "\(word)")
+            #expect(PortForwardingTarget(word) == nil, "\(word)")
         }
         #expect(
             portRelay.forwardingTarget(of: portRelay.publish[0])?.callee == vault
@@ -65,7 +65,7 @@ import Workloads
         own.accepts = [.init(from: PolicyFixture.pattern("shop/web"), ports: [])]
         func allowed(by action: PolicyRule.Action, from caller: WorkloadName) throws -> [UInt16] {
             var rule = PolicyFixture.rule(action, ports: [denied])
-            rule.requests = try RequestRule.list(["GET /a"])
+            rule.requests = try RequestRule.parseList(["GET /a"])
             var document = fixture.document(unmatched: action == .deny ? .configs : .deny)
             document.allRules = [rule]
             var callee = end(own, [], .configs)

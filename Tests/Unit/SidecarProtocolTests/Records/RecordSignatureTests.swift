@@ -39,7 +39,7 @@ struct RecordSignatureTests {
     @Test("signatures made for other contexts aren't valid for records")
     func context() {
         let signature = statement.signature(by: key)
-        for context in [SignedBytes.Context.certificate, .announcement, .tombstone] {
+        for context in [SignedBytes.SignatureContext.certificate, .announcement, .tombstone] {
             let other = SignedBytes(body: [1], context: context, signedBy: key)
             #expect(!statement.isValid(signature: other.signature, by: key.publicKey))
             #expect(other.signature != signature)

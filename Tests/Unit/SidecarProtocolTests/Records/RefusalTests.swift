@@ -57,18 +57,20 @@ struct RefusalTests {
     @Test("a reset that answers a first segment is a refused connection, port unreachable a refused datagram")
     func dials() throws {
         let reset: [UInt8] = [0, 81, 0x9C, 0x40, 0, 0, 0, 0, 1, 2, 3, 4, 0x50, 0x14, 0, 0, 0, 0, 0, 0]
-        let tcp = try #require(RefusedDial(packet: packet(6, reset)))
+        let tcp = try #require(RefusedConnection(packet: packet(6, reset)))
         #expect(tcp.destination.description == "198.18.1.2:81" && tcp.flowProtocol == .tcp)
         #expect(tcp.source.description == "198.18.9.9:40000")
         let inner = packet(
             17, from: [198, 18, 9, 9], to: [198, 18, 1, 2], [0x9C, 0x40, 0, 53, 0, 8, 0, 0])
-        let udp = try #require(RefusedDial(packet: packet(1, [3, 3, 0, 0, 0, 0, 0, 0] + inner)))
+        let udp = try #require(RefusedConnection(packet: packet(1, [3, 3, 0, 0, 0, 0, 0, 0] + inner)))
         #expect(udp.destination.description == "198.18.1.2:53" && udp.flowProtocol == .udp)
-        #expect(RefusedDial(packet: packet(1, [3, 1, 0, 0, 0, 0, 0, 0] + inner)) == nil)
-        for count in 0..<34 { #expect(RefusedDial(packet: Array(packet(6, reset).prefix(count))) == nil) }
+        #expect(RefusedConnection(packet: packet(1, [3, 1, 0, 0, 0, 0, 0, 0] + inner)) == nil)
+        for count in 0..<34 {
+            #expect(RefusedConnection(packet: Array(packet(6, reset).prefix(count))) == nil)
+        }
         for count in 0..<52 {
             let whole = packet(1, [3, 3, 0, 0, 0, 0, 0, 0] + inner)
-            #expect(RefusedDial(packet: Array(whole.prefix(count))) == nil)
+            #expect(RefusedConnection(packet: Array(whole.prefix(count))) == nil)
         }
     }
 
@@ -105,15 +107,17 @@ struct RefusalTests {
     func sent() throws {
         let ports: [UInt8] = [0x9C, 0x40, 0x1F, 0x90]
         let v4: [UInt8] = [0x45, 0, 0, 60, 0, 0, 0, 0, 64, 6, 0, 0, 198, 18, 0, 9, 198, 18, 0, 7] + ports
-        let dial = try #require(RefusedDial(sent: v4))
+        let dial = try #require(RefusedConnection(sent: v4))
         #expect(dial.source == Endpoint(IPAddress(v4: 0xC612_0009), 40_000) && dial.flowProtocol == .tcp)
         #expect(dial.destination == Endpoint(IPAddress(v4: 0xC612_0007), 8080))
         let address = [UInt8](repeating: 0xFD, count: 16)
         let v6 = [0x60, 0, 0, 0, 0, 8, 17, 64] + address + address + ports
-        #expect(RefusedDial(sent: v6)?.destination == Endpoint(try #require(IPAddress(address)), 8080))
-        #expect(RefusedDial(sent: v6)?.flowProtocol == .udp)
+        #expect(RefusedConnection(sent: v6)?.destination == Endpoint(try #require(IPAddress(address)), 8080))
+        #expect(RefusedConnection(sent: v6)?.flowProtocol == .udp)
         for packet in [v4, v6] {
-            for count in packet.indices { #expect(RefusedDial(sent: Array(packet.prefix(count))) == nil) }
+            for count in packet.indices {
+                #expect(RefusedConnection(sent: Array(packet.prefix(count))) == nil)
+            }
         }
     }
 }

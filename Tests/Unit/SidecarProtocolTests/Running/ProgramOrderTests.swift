@@ -18,8 +18,8 @@ import Testing
         order.encoded(), ProgramExecRequest(words: [[1]]).encoded(), ProgramControlMessage.begin.encoded(),
         ProgramControlMessage.signal(15, toGroup: true).encoded(),
         ProgramControlMessage.follow("web").encoded(),
-        ProgramReport.ended(waitStatus: -1).encoded(),
-        ProgramReport.notStarted(what: "no", fix: "", exitCode: 127).encoded(),
+        ProgramExecResult.ended(waitStatus: -1).encoded(),
+        ProgramExecResult.notStarted(what: "no", fix: "", exitCode: 127).encoded(),
     ]
 
     @Test("orders, requests and reports are read as they were written")
@@ -34,8 +34,8 @@ import Testing
             #expect(try ProgramControlMessage(canonical: request.encoded()) == request)
         }
         for report in [
-            ProgramReport.ended(waitStatus: 9), .notStarted(what: "a", fix: "b", exitCode: 125),
-        ] { #expect(try ProgramReport(canonical: report.encoded()) == report) }
+            ProgramExecResult.ended(waitStatus: 9), .notStarted(what: "a", fix: "b", exitCode: 125),
+        ] { #expect(try ProgramExecResult(canonical: report.encoded()) == report) }
     }
 
     @Test(
@@ -65,6 +65,6 @@ enum ProgramOrderProperties {
         if let request = try? ProgramControlMessage(canonical: bytes) {
             precondition(request.encoded() == bytes)
         }
-        if let report = try? ProgramReport(canonical: bytes) { precondition(report.encoded() == bytes) }
+        if let report = try? ProgramExecResult(canonical: bytes) { precondition(report.encoded() == bytes) }
     }
 }

@@ -45,12 +45,12 @@ private struct RotatingDomain {
         switch stage {
         case 1:
             roots.append(SigningKeyPair(seed: random.bytes(32)))
-            bundle = try bundle.successor(
-                roots: bundle.roots + [RotatingDomain.root(roots[1], serial: serial)])
+            bundle = try bundle.nextBundle(
+                foundingRoots: bundle.roots + [RotatingDomain.root(roots[1], serial: serial)])
         case 2: issuer = try RotatingDomain.issuer(issuerKey, by: roots[1], serial: serial)
         default:
             roots.removeFirst()
-            bundle = try bundle.successor(roots: [bundle.roots[1]])
+            bundle = try bundle.nextBundle(foundingRoots: [bundle.roots[1]])
         }
     }
 

@@ -96,7 +96,8 @@ import Testing
         let own = IPAddress(v4: 0xC612_0105)
         let twin = IPAddress(high: 0xFD00 << 48, low: 0x0105)
         func isReached(_ address: IPAddress, isIPv6Only: Bool = false, hasIPv6: Bool = true) -> Bool {
-            ListeningScope(address, isIPv6Only: isIPv6Only).isReachable(own: own, twin: hasIPv6 ? twin : nil)
+            ListenerAddress(address, isIPv6Only: isIPv6Only).isReachable(
+                viaIPv4: own, orIPv6: hasIPv6 ? twin : nil)
         }
         for number: UInt32 in [0, 0x7F00_0001, 0xC612_0105] { #expect(isReached(IPAddress(v4: number))) }
         // 127.0.0.2, and where clients from outside come.

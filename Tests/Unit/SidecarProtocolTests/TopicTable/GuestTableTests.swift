@@ -28,7 +28,8 @@ struct GuestTableTests {
 
     private func issuer(_ trust: TrustFixture, host: String = "pod") throws -> Certificate {
         try register().tokens[0].guestCertificateContents(
-            TrustRequest(host: host, issuerKey: key.publicKey), to: trust.bundle.trustDomain, serial: 1,
+            IssuerCertificateRequest(host: host, issuerKey: key.publicKey), to: trust.bundle.trustDomain,
+            serial: 1,
             at: now
         ).signed(by: trust.rootKeys)
     }
@@ -49,7 +50,8 @@ struct GuestTableTests {
         #expect(try issuer(trust, host: first.hostName!).hostName == first.hostName)
         #expect(throws: JoinRefusal.notRenewable) {
             try HostRegister.Host(
-                renewing: first.encoded, TrustRequest(host: "a", issuerKey: key.publicKey), trust.bundle,
+                renewing: first.encoded, IssuerCertificateRequest(host: "a", issuerKey: key.publicKey),
+                trust.bundle,
                 isRevoked: false)
         }
     }
@@ -57,7 +59,7 @@ struct GuestTableTests {
     @Test("a cancelled or expired token admits no guest, and makes room for a new token")
     func ends() throws {
         var full = try register(Limits.guestTokensMaximum)
-        let request = TrustRequest(host: "pod", issuerKey: key.publicKey)
+        let request = IssuerCertificateRequest(host: "pod", issuerKey: key.publicKey)
         let (end, id, names) = (now + .seconds(1_000), full.tokens[5].id, try patterns("web"))
         #expect(throws: JoinRefusal.guestTokenExpired(end)) {
             try full.tokens[0].guestCertificateContents(request, to: "a", serial: 1, at: end)

@@ -136,7 +136,7 @@ struct FrameTests {
     @Test(
         "addresses reach as far as their range says",
         arguments: [
-            ("0.0.0.0", AddressReach.never), ("0.255.255.255", .never), ("1.0.0.0", .outward),
+            ("0.0.0.0", EgressAddressClass.never), ("0.255.255.255", .never), ("1.0.0.0", .outward),
             ("9.255.255.255", .outward), ("10.0.0.0", .inward), ("10.255.255.255", .inward),
             ("11.0.0.0", .outward), ("100.63.255.255", .outward), ("100.64.0.0", .inward),
             ("100.127.255.255", .inward), ("100.128.0.0", .outward), ("126.255.255.255", .outward),
@@ -149,8 +149,8 @@ struct FrameTests {
             ("198.20.0.0", .outward), ("223.255.255.255", .outward), ("224.0.0.1", .never),
             ("255.255.255.255", .never),
         ])
-    func reaches(text: String, reach: AddressReach) throws {
+    func reaches(text: String, reach: EgressAddressClass) throws {
         let address = try #require(IPv4Address(text))
-        #expect(AddressReach(address) == reach && address.description == text)
+        #expect(EgressAddressClass(address) == reach && address.description == text)
     }
 }

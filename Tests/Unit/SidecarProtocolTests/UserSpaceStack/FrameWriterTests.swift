@@ -62,7 +62,7 @@ struct FrameWriterTests {
         #expect(frames.count == 5)
         var whole: [UInt8] = []
         for (index, frame) in frames.enumerated() {
-            #expect(frame.count <= 14 + StackNetwork.transmissionUnit)
+            #expect(frame.count <= 14 + EmulatedNetwork.transmissionUnit)
             #expect(SampleFrames.checksum(Array(frame[14..<34])) == 0)
             let field = UInt16(frame[20]) << 8 | UInt16(frame[21])
             #expect(Int(field & 0x1FFF) * 8 == whole.count)
@@ -76,13 +76,13 @@ struct FrameWriterTests {
 
     @Test("an echo reply returns identifier, number and data")
     func echo() throws {
-        let frame = SampleFrames(to: MeshRange.original.gateway).icmp()
+        let frame = SampleFrames(to: VirtualAddressRange.original.gateway).icmp()
         let question = try #require(frame.ipv4)
         let message = try #require(frame.icmp)
         let answer = writer.echoReply(to: message, of: question, in: frame.span.bytes)
         let read = try #require(answer.ipv4)
         let reply = try #require(answer.icmp)
-        #expect(reply.type == 0 && read.source == MeshRange.original.gateway)
+        #expect(reply.type == 0 && read.source == VirtualAddressRange.original.gateway)
         #expect(Array(answer[38...]) == Array(frame[38...]))
     }
 
@@ -92,7 +92,7 @@ struct FrameWriterTests {
         let question = try #require(frame.ipv4)
         let answer = writer.unreachableFrame(
             .administrativelyProhibited, answering: question, in: frame.span.bytes,
-            from: MeshRange.original.gateway)
+            from: VirtualAddressRange.original.gateway)
         let message = try #require(answer.icmp)
         #expect(message.type == 3 && message.code == 13)
         #expect(Array(answer[42..<42 + 84]) == Array(frame[14..<14 + 84]))

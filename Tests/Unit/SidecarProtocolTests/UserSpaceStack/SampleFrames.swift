@@ -9,7 +9,7 @@ struct SampleFrames {
     static let hardware = HardwareAddress(number: 0x0200_0000_0001)
 
     var hardware = SampleFrames.hardware
-    var toHardware = MeshRange.original.gatewayMACAddress
+    var toHardware = VirtualAddressRange.original.gatewayMACAddress
     var source = SampleFrames.own
     var destination = SampleFrames.peer
     var timeToLive: UInt8 = 64
@@ -43,7 +43,7 @@ struct SampleFrames {
         return ipv4(1, bytes)
     }
 
-    func arp(target: IPv4Address = MeshRange.original.gateway, operation: UInt16 = 1) -> [UInt8] {
+    func arp(target: IPv4Address = VirtualAddressRange.original.gateway, operation: UInt16 = 1) -> [UInt8] {
         mac(.broadcast) + mac(hardware) + words(0x0806, 1, 0x0800, 0x0604, operation) + mac(hardware)
             + address(source) + [0, 0, 0, 0, 0, 0] + address(target)
     }

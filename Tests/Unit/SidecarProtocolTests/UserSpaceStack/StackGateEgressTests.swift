@@ -330,7 +330,9 @@ struct StackGateEgressTests {
             let packet = frame.ipv4
             #expect(packet?.source == SampleFrames.own)
             let destination = packet?.destination ?? IPv4Address(0, 0, 0, 0)
-            #expect(destination == SampleFrames.outside || MeshRange.original.isDialableAddress(destination))
+            #expect(
+                destination == SampleFrames.outside
+                    || VirtualAddressRange.original.isDialableAddress(destination))
             _ = bench.passes(frame)
         }
     }

@@ -197,7 +197,7 @@ struct StackGateVirtualTests {
         let slirp = GateBench(.slirp)
         let veth = GateBench(.veth)
         for (address, fromSlirp, fromVeth) in [
-            (MeshRange.original.gateway, UInt8(0), UInt8(0)), (SampleFrames.peer, 0, 3),
+            (VirtualAddressRange.original.gateway, UInt8(0), UInt8(0)), (SampleFrames.peer, 0, 3),
             (IPv4Address(198, 19, 7, 8), 3, 3), (SampleFrames.outside, 3, 3),
         ] {
             let ping = SampleFrames(to: address).icmp()
@@ -220,7 +220,8 @@ struct StackGateVirtualTests {
     @Test(
         "addresses of the network that are nobody's refuse at once",
         arguments: [
-            MeshRange.original.gateway, MeshRange.original.unusedNameServer, IPv4Address(198, 19, 7, 8),
+            VirtualAddressRange.original.gateway, VirtualAddressRange.original.unusedNameServer,
+            IPv4Address(198, 19, 7, 8),
             SampleFrames.own,
         ])
     func nobody(address: IPv4Address) {

@@ -65,7 +65,7 @@ struct ConfigurationTableTests {
         new.command = ["x"]
         new.state.memory = 1 << 20
         new.records = .required
-        #expect(old.fixedKeysChanged(in: new) == ["memory"])
-        #expect(old.liveKeysChanged(in: new) == ["records"])
+        #expect(old.changedKeysNeedingRestart(in: new) == ["memory"])
+        #expect(old.changedReloadableKeys(in: new) == ["records"])
     }
 }

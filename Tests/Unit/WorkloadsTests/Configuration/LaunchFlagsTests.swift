@@ -29,7 +29,7 @@ struct LaunchFlagsTests {
         let names = NameResolutionContext(namespace: "default", trustDomain: nil)
         for (name, texts) in texts {
             let key = try #require(ConfigurationKey.named(name))
-            for text in texts { try flags.read(text, of: key, names) }
+            for text in texts { try flags.parseFlagValue(text, for: key, names) }
         }
         return flags
     }
@@ -50,20 +50,20 @@ struct LaunchFlagsTests {
         let names: [CBOR] = [.text("version"), .text("records"), .text("command")]
         let bytes = CBOR.array([.bytes(values.encoded()), .array(names)]).encoded()
         let flags = try flags(["version": ["2"], "records": ["required"], "serves": ["80"]])
-        #expect(flags.encoded(of: workload) == bytes)
+        #expect(flags.encoded(for: workload) == bytes)
         #expect(try LaunchFlags(canonical: bytes) == flags)
     }
 
     @Test("what is written is read back, whether all is given or nothing")
     func roundTrip() throws {
         for flags in [try flags(), LaunchFlags()] {
-            #expect(try LaunchFlags(canonical: flags.encoded(of: workload)) == flags)
+            #expect(try LaunchFlags(canonical: flags.encoded(for: workload)) == flags)
         }
     }
 
     @Test("bytes of another form are refused, wherever they are cut")
     func malformed() throws {
-        let bytes = try flags().encoded(of: workload)
+        let bytes = try flags().encoded(for: workload)
         for count in 0..<bytes.count {
             #expect(throws: CBORError.self) { try LaunchFlags(canonical: Array(bytes[..<count])) }
         }
@@ -80,16 +80,16 @@ struct LaunchFlagsTests {
         file.serves = [ServicePort(80, .tcp), ServicePort(90, .tcp)]
         file.accepts = [.init(from: from, ports: [90])]
         var merged = file
-        LaunchFlags().apply(&merged)
+        LaunchFlags().apply(to: &merged)
         #expect(merged == file)
         let flags = try flags()
-        flags.apply(&merged)
+        flags.apply(to: &merged)
         #expect(merged.version == "2" && merged.datapath == .slirp && merged.user == .named("www-data"))
         #expect(merged.serves == file.serves)
         #expect(merged.accepts == [.init(from: from, ports: [80])])
         #expect(merged.egress == [.init(host: "example.com", port: 443)])
         let once = merged
-        flags.apply(&merged)
+        flags.apply(to: &merged)
         #expect(merged == once)
     }
 }

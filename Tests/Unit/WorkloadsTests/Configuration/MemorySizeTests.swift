@@ -13,7 +13,7 @@ import Workloads
             ("1048576", 1 << 20),
         ] as [(String, UInt64)])
     func sizes(_ text: String, _ bytes: UInt64) throws {
-        #expect(try ConfigurationGrammar.memory(text) == bytes)
+        #expect(try ConfigurationGrammar.parseStateMemoryLimit(text) == bytes)
     }
 
     @Test("an invalid or out-of-range memory size is refused with its reason")
@@ -26,9 +26,13 @@ import Workloads
             ("0x100000000", "not a valid"), ("inf", "not a valid"),
             ("\(Limits.stateMemoryMinimum - 1)", "too little"), ("1048577TiB", "too much memory"),
         ] {
-            let error = #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.memory(text) }
+            let error = #expect(throws: ConfigurationError.self) {
+                try ConfigurationGrammar.parseStateMemoryLimit(text)
+            }
             #expect(error?.description.contains(reason) == true, "\(text): \(error.map { "\($0)" } ?? "")")
         }
-        #expect(throws: Never.self) { try ConfigurationGrammar.memory("\(Limits.stateMemoryMaximum)") }
+        #expect(throws: Never.self) {
+            try ConfigurationGrammar.parseStateMemoryLimit("\(Limits.stateMemoryMaximum)")
+        }
     }
 }

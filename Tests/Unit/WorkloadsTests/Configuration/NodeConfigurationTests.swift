@@ -31,10 +31,10 @@ import Workloads
     @Test("a seed is a name or an address, with a port")
     func seeds() throws {
         for good in ["node-b:7400", "Node-B.example.com:1", "192.0.2.7:65535", "[2001:db8::7]:7400"] {
-            #expect(try ConfigurationGrammar.seed(good) == good)
+            #expect(try ConfigurationGrammar.validateSeed(good) == good)
         }
         for bad in ["", "node-b", "node-b:0", "no de:1", "0.0.0.0:7400", "2001:db8::7:7400", "[::]:7"] {
-            #expect(throws: ConfigurationError.self, "\(bad)") { try ConfigurationGrammar.seed(bad) }
+            #expect(throws: ConfigurationError.self, "\(bad)") { try ConfigurationGrammar.validateSeed(bad) }
         }
     }
 }

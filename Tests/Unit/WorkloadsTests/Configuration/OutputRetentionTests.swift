@@ -14,10 +14,10 @@ import Workloads
             ("file,keep=100", 20 << 20, 100, "20MiB,keep=100"),
         ] as [(String, UInt64, UInt64, String)])
     func read(text: String, bytes: UInt64, files: UInt64, spelling: String) throws {
-        let keeping = try #require(try ConfigurationGrammar.outputRetention(text))
+        let keeping = try #require(try ConfigurationGrammar.parseOutputRetention(text))
         #expect(keeping == OutputRetention(bytes: bytes, files: files))
         #expect(keeping.description == spelling)
-        #expect(try ConfigurationGrammar.outputRetention(spelling) == keeping)
+        #expect(try ConfigurationGrammar.parseOutputRetention(spelling) == keeping)
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "a", name: "b"))
         configuration.log = keeping
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
@@ -29,12 +29,12 @@ import Workloads
             "", "10 apples", "65535", "1025GiB", "10mb,keep=0", "10mb,keep=101", "10mb,3", "none,keep=3",
         ])
     func wrong(text: String) {
-        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.outputRetention(text) }
+        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.parseOutputRetention(text) }
     }
 
     @Test("a configuration without a log is encoded as before there were any")
     func absent() throws {
-        #expect(try ConfigurationGrammar.outputRetention("none") == nil)
+        #expect(try ConfigurationGrammar.parseOutputRetention("none") == nil)
         let configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "a", name: "b"))
         let fields = try CBORFields(try CBOR(canonical: configuration.encoded()), of: "configuration")
         #expect(fields[24] == nil)

@@ -55,9 +55,9 @@ struct RequestRuleTests {
 
     @Test("records show neither credentials nor control characters")
     func printable() {
-        #expect(RequestPath.printable(Array("/é\u{1B}\"?token=1".utf8)) == "/%C3%A9%1B%22")
-        #expect(RequestPath.printable(Array("http://user:secret@h/a".utf8)) == "*")
-        #expect(RequestPath.printable([UInt8](repeating: 0x2F, count: 60_000)).count == 203)
+        #expect(RequestPath.printablePath(Array("/é\u{1B}\"?token=1".utf8)) == "/%C3%A9%1B%22")
+        #expect(RequestPath.printablePath(Array("http://user:secret@h/a".utf8)) == "*")
+        #expect(RequestPath.printablePath([UInt8](repeating: 0x2F, count: 60_000)).count == 203)
     }
 
     /// Resolves a path like a server that applies some of the usual steps, in some order.
@@ -102,7 +102,7 @@ struct RequestRuleTests {
         let rule = try RequestRule(parsing: "GET /admin/*")
         func isDenied(_ target: String) -> Bool {
             RequestPath(target: Array(target.utf8))?.lenientInterpretations.map {
-                rule.denies("HEAD", looseReadings: $0)
+                rule.denies("HEAD", pathInterpretations: $0)
             } ?? true
         }
         #expect(
@@ -137,7 +137,8 @@ struct RequestRuleTests {
             guard isInside, let readings = path.lenientInterpretations else { continue }
             inside += 1
             #expect(
-                rule.denies("GET", looseReadings: readings, hasHiddenSegments: path.hasAmbiguousSegments),
+                rule.denies(
+                    "GET", pathInterpretations: readings, hasAmbiguousSegments: path.hasAmbiguousSegments),
                 "\(target)")
         }
         #expect(allowed > 1_000 && inside > allowed)
@@ -152,11 +153,12 @@ struct RequestRuleTests {
                 if let rule = try? RequestRule(parsing: String(decoding: bytes, as: UTF8.self)) {
                     precondition((try? RequestRule(parsing: rule.description)) == rule)
                 }
-                let shown = RequestPath.printable(bytes)
+                let shown = RequestPath.printablePath(bytes)
                 precondition(shown.utf8.allSatisfy { (0x21...0x7E).contains($0) })
                 guard let path = RequestPath(target: bytes), prefix.allows("GET", path) else { return }
                 precondition(
-                    path.lenientInterpretations.map { prefix.denies("GET", looseReadings: $0) } != false)
+                    path.lenientInterpretations.map { prefix.denies("GET", pathInterpretations: $0) } != false
+                )
                 precondition(shown.hasPrefix("/items/") && !shown.contains("/../"))
             }
         )

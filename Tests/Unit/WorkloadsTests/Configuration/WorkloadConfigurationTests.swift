@@ -116,7 +116,7 @@ import Workloads
 
     @Test("launcher and sidecar read each other's messages")
     func launchMessages() throws {
-        let start = SidecarStart(
+        let start = SidecarStartParameters(
             configuration: [1], instance: InstanceID([UInt8](repeating: 3, count: 16))!, incarnation: 2,
             runtimeDirectory: "/r", stateDirectory: "/s", configDirectory: "/c", executableDigest: nil,
             configurationPath: "/w.yaml", joins: true, logsToStandardError: false, executable: "/x")
@@ -137,7 +137,7 @@ import Workloads
     @Test(
         "launcher and sidecar messages ignore unknown fields, and keep the first release's layout")
     func launchMessagesOfOtherReleases() throws {
-        let start = SidecarStart(
+        let start = SidecarStartParameters(
             configuration: [1], instance: InstanceID([UInt8](repeating: 3, count: 16))!, incarnation: 2,
             runtimeDirectory: "/r", stateDirectory: "/s", configDirectory: "/c", executableDigest: nil,
             configurationPath: "/w.yaml", joins: true, logsToStandardError: false, executable: "/x")
@@ -173,7 +173,7 @@ import Workloads
         ] {
             #expect(try SidecarMessage(canonical: message.encoded()) == message)
         }
-        let line = try Publication(parsing: "80:web:8080")
+        let line = try PortPublication(parsing: "80:web:8080")
         for message in [LauncherMessage.leave, .port(line, failure: 98)] {
             #expect(try LauncherMessage(canonical: message.encoded()) == message)
         }

@@ -19,13 +19,14 @@ import Testing
     @Test("a later service that takes an instance's address is named, and the next salt is free")
     func clash() throws {
         let web = spec("web", count: 50, salt: 0)
-        var book = AddressBook(domain: domain, hosts: [], specs: [web])
-        let salt = book.salt(for: web, after: nil)
+        var book = VirtualAddressDirectory(domain: domain, hosts: [], specs: [web])
+        let salt = book.collisionFreeSalt(for: web, preferring: nil)
         book.add(spec("web", count: 50, salt: salt))
-        #expect(book.collisions.isEmpty && book.salt(for: web, after: salt) == salt)
+        #expect(book.collisions.isEmpty && book.collisionFreeSalt(for: web, preferring: salt) == salt)
         let later = try #require(
             (0..<100_000).lazy.map { spec("s\($0)") }.first {
-                book.holders(at: VirtualAddresses.preferredAddress($0.workload, domain: domain)).first?.label
+                book.owners(of: VirtualAddressTable.preferredAddress($0.workload, domain: domain)).first?
+                    .label
                     != nil
             })
         book.add(later)
@@ -33,7 +34,7 @@ import Testing
             book.collisions.map { [$0.instance.workload, $0.other.workload] } == [
                 [web.workload, later.workload]
             ])
-        let next = book.salt(for: web, after: salt)
+        let next = book.collisionFreeSalt(for: web, preferring: salt)
         book.add(spec("web", count: 50, salt: next))
         #expect(next != salt && book.collisions.isEmpty)
     }
@@ -43,17 +44,17 @@ import Testing
     )
     func table() throws {
         let (own, web) = (spec("own").workload, spec("web").workload)
-        var table = VirtualAddresses(domain: domain, own: own)
+        var table = VirtualAddressTable(domain: domain, own: own)
         let saved = table.encoded()
-        let tags = (0..<1_000).map { InstanceTag(label: "\($0)", salt: 0) }
-        let given = tags.map { table.assign(web, instance: $0) }
+        let tags = (0..<1_000).map { InstanceAddressTag(label: "\($0)", salt: 0) }
+        let given = tags.map { table.assignAddress(to: web, instance: $0) }
         #expect(given.contains(nil) && Set(given.compactMap { $0 }).count == given.count { $0 != nil })
         for case (let tag, let address?) in zip(tags, given) {
-            #expect(address == VirtualAddresses.preferredAddress(web, instance: tag, domain: domain))
+            #expect(address == VirtualAddressTable.preferredAddress(web, instance: tag, domain: domain))
         }
         #expect(table.encoded() == saved)
         for number in 0..<300 {
-            let address = table.assign(spec("s\(number)").workload)?.address
+            let address = table.assignAddress(to: spec("s\(number)").workload)?.address
             #expect(address != nil && !given.contains(address))
         }
     }
@@ -61,10 +62,12 @@ import Testing
     @Test("addresses and ports of the own host are no part of a version, and earlier releases read the ports")
     func orders() throws {
         var web = spec("web", count: 2, salt: 3)
-        web.published = [try Publication(parsing: "1:2"), try Publication(parsing: "7003:80,own-host")]
+        web.published = [
+            try PortPublication(parsing: "1:2"), try PortPublication(parsing: "7003:80,own-host"),
+        ]
         #expect(try WorkloadSpec(canonical: web.encoded()) == web)
-        #expect(web.version(turn: 0) == spec("web").version(turn: 0))
-        let gateway = try #require(GatewayPlan.configuration(for: [web], after: nil))
+        #expect(web.versionHash(restartCount: 0) == spec("web").versionHash(restartCount: 0))
+        let gateway = try #require(GatewayConfigBuilder.gatewayConfiguration(for: [web], current: nil))
         #expect(
             try WorkloadConfiguration(canonical: gateway.encoded()).publish.map(\.isOnOwnHost) == [
                 false, true,

@@ -37,7 +37,7 @@ import Workloads
     @Test("a name that doesn't exist is NXDOMAIN, one without such an address NOERROR")
     func codes() throws {
         let question = try DNSQuestion(reading: query("nobody.mesh", type: 28))
-        #expect(question.answer(code: DNSCode.nameError)[3] & 0x0F == 3)
+        #expect(question.answer(code: DNSResponseCode.nameError)[3] & 0x0F == 3)
         let empty = question.answer(addresses: [])
         #expect(empty[3] & 0x0F == 0 && empty[7] == 0)
     }
@@ -75,7 +75,7 @@ import Workloads
         #expect(throws: DNSQueryError.drop) { try DNSQuestion(reading: response) }
         var update = query("web.mesh", type: 1)
         update[2] = 5 << 3
-        #expect(throws: DNSQueryError.answer(id: 0x1234, code: DNSCode.notImplemented)) {
+        #expect(throws: DNSQueryError.answer(id: 0x1234, code: DNSResponseCode.notImplemented)) {
             try DNSQuestion(reading: update)
         }
         #expect(throws: DNSQueryError.drop) { try DNSQuestion(reading: [1, 2, 3]) }
@@ -84,14 +84,14 @@ import Workloads
     @Test(
         "names of the mesh are told from others",
         arguments: [
-            ("web.mesh", MeshNames.ParsedName.workload(try! WorkloadName(namespace: "own", name: "web"))),
+            ("web.mesh", MeshDNSNames.ParsedName.workload(try! WorkloadName(namespace: "own", name: "web"))),
             ("web.shop.mesh", .workload(try! WorkloadName(namespace: "shop", name: "web"))),
             ("mesh", .meshOther), ("a.b.c.mesh", .meshOther), ("-.mesh", .meshOther),
             ("state.mesh", .meshOther), ("example.org", .outside), ("", .outside),
             ("4.1.18.198.in-addr.arpa", .reverse(IPAddress(v4: 0xC612_0104))),
             ("04.1.18.198.in-addr.arpa", .outside),
         ])
-    func names(name: String, reading: MeshNames.ParsedName) {
-        #expect(MeshNames.parse(name, namespace: "own") == reading)
+    func names(name: String, reading: MeshDNSNames.ParsedName) {
+        #expect(MeshDNSNames.parse(name, namespace: "own") == reading)
     }
 }

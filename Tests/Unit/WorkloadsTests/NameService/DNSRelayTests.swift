@@ -27,10 +27,10 @@ import Workloads
     @Test("the records come under the question's own id and spelling")
     func relays() throws {
         let question = try Self.asked(edns: false)
-        let answer = try #require(question.answer(relaying: Self.response))
+        let answer = try #require(question.relayedResponse(from: Self.response))
         #expect(Array(answer[0..<12]) == [0x12, 0x34, 0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0])
         #expect(Array(answer[12...]) == question.section + Self.record)
-        let extended = try #require(try Self.asked(edns: true).answer(relaying: Self.response))
+        let extended = try #require(try Self.asked(edns: true).relayedResponse(from: Self.response))
         #expect(extended.count == answer.count + 11 && extended[11] == 1)
     }
 
@@ -39,17 +39,17 @@ import Workloads
         let question = try Self.asked(edns: false)
         let end = 12 + Self.question.count + Self.record.count
         for length in 0..<end {
-            #expect(question.answer(relaying: Array(Self.response.prefix(length))) == nil)
+            #expect(question.relayedResponse(from: Array(Self.response.prefix(length))) == nil)
         }
         for index in Self.response.indices {
             for value in [UInt8(0), 1, 0x3F, 0x40, 0xC0, 0xFF] {
                 var bytes = Self.response
                 bytes[index] = value
-                _ = question.answer(relaying: bytes)
+                _ = question.relayedResponse(from: bytes)
             }
         }
         var other = Self.response
         other[12 + Self.question.count - 3] = 16
-        #expect(question.answer(relaying: other) == nil)
+        #expect(question.relayedResponse(from: other) == nil)
     }
 }

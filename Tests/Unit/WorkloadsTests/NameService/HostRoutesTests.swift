@@ -12,7 +12,8 @@ import Workloads
         -> String?
     {
         let egress: [WorkloadConfiguration.Egress] = try lines.map { try .init(parsing: $0) }
-        return HostRoutes(routes: Self.header + routes, ipv6Addresses: ipv6).warning(for: egress)?.what
+        return HostRoutes(routes: Self.header + routes, ipv6Addresses: ipv6).missingRouteWarning(for: egress)?
+            .what
     }
 
     @Test("a host with only IPv6 names the lines that have no route")

@@ -45,7 +45,7 @@ import Workloads
                 bytes[index] = value
                 let file = HostsFile(bytes)
                 guard let name = file.name(of: IPAddress(v4: 0x0A00_0001)) else { continue }
-                #expect(NetworkLiteral.isHostName(name) && file.contains(name.lowercased()))
+                #expect(NetworkAddressSyntax.isHostName(name) && file.contains(name.lowercased()))
             }
         }
     }

@@ -9,27 +9,27 @@ struct PairedQuestionsTests {
 
     @Test("an AAAA query is paired once with a preceding A query for the same name from the same socket")
     func pairs() {
-        var questions = PairedQuestions()
+        var questions = DualStackQueryDetector()
         let other = Endpoint(resolver.address, 40_001)
         let answers = [
-            questions.isPaired(.aaaa, "web.mesh", from: resolver),
-            questions.isPaired(.a, "web.mesh", from: resolver),
-            questions.isPaired(.aaaa, "web.mesh", from: other),
-            questions.isPaired(.aaaa, "db.mesh", from: resolver),
-            questions.isPaired(.aaaa, "web.mesh", from: resolver),
-            questions.isPaired(.aaaa, "web.mesh", from: resolver),
+            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
+            questions.recordAndCheckPaired(.a, "web.mesh", from: resolver),
+            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: other),
+            questions.recordAndCheckPaired(.aaaa, "db.mesh", from: resolver),
+            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
+            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
         ]
         #expect(answers == [false, false, false, false, true, false])
     }
 
     @Test("the newest are remembered, up to the limit")
     func limit() {
-        var questions = PairedQuestions()
+        var questions = DualStackQueryDetector()
         for port in 0...Limits.pairedQuestionsMaximum {
-            _ = questions.isPaired(.a, "web.mesh", from: Endpoint(resolver.address, UInt16(port)))
+            _ = questions.recordAndCheckPaired(.a, "web.mesh", from: Endpoint(resolver.address, UInt16(port)))
         }
-        let oldest = questions.isPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 0))
-        let next = questions.isPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 1))
+        let oldest = questions.recordAndCheckPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 0))
+        let next = questions.recordAndCheckPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 1))
         #expect(!oldest && next)
     }
 }

@@ -6,14 +6,14 @@ import Testing
 @Suite("The range of a workload's addresses")
 struct RangeChoiceTests {
     private func ranges(
-        egress: [String] = [], host: [String] = [], _ change: (inout RangeChoice) -> Void = { _ in }
+        egress: [String] = [], host: [String] = [], _ change: (inout AddressRangeSelector) -> Void = { _ in }
     ) throws -> String {
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "a"))
         configuration.egress = try egress.map { try .init(parsing: $0) }
-        var choice = RangeChoice(configuration)
+        var choice = AddressRangeSelector(configuration)
         choice.hostNetworks = try host.map { try IPNetwork(parsing: $0) }
         change(&choice)
-        #expect(LaunchRanges(file: choice.ranges.fileContents) == choice.ranges)
+        #expect(LaunchAddressRanges(file: choice.ranges.fileContents) == choice.ranges)
         return "\(choice.ranges.own)" + (choice.ranges.alias.map { " and \($0)" } ?? "")
     }
 
@@ -46,13 +46,15 @@ struct RangeChoiceTests {
         #expect(
             try ranges { ($0.kept, $0.configuration.network.addresses) = (.usual, .range(.original)) }
                 == "198.18.0.0/15")
-        #expect(LaunchRanges(file: nil) == LaunchRanges(.original))
+        #expect(LaunchAddressRanges(file: nil) == LaunchAddressRanges(.original))
     }
 
     @Test(
         "a range is a private /15",
         arguments: ["10.198.0.0/16", "10.199.0.0/15", "8.8.0.0/15", "172.32.0.0/15", "ten", ""])
-    func refused(_ text: String) { #expect(throws: ConfigurationError.self) { try MeshRange(parsing: text) } }
+    func refused(_ text: String) {
+        #expect(throws: ConfigurationError.self) { try VirtualAddressRange(parsing: text) }
+    }
 
     @Test("a spec says whether its workload has private addresses, which is no part of its version")
     func spec() throws {
@@ -63,15 +65,15 @@ struct RangeChoiceTests {
         new.hasPrivateAddresses = true
         #expect(
             try WorkloadSpec(canonical: new.encoded()) == new
-                && new.version(turn: 0) == earlier.version(turn: 0))
+                && new.versionHash(restartCount: 0) == earlier.versionHash(restartCount: 0))
         #expect(try !WorkloadSpec(canonical: earlier.encoded()).hasPrivateAddresses)
     }
 
     @Test("a host's own name server at such an address doesn't make it a workload")
     func resolver() {
-        #expect(!WorkloadResolver.isConfigured(in: Array("nameserver 10.0.0.53\n".utf8)))
+        #expect(!WorkloadResolvConf.isWorkloadResolvConf(Array("nameserver 10.0.0.53\n".utf8)))
         #expect(
-            WorkloadResolver.isConfigured(
-                in: Array("nameserver 10.198.0.53\n\(WorkloadResolver.options)\n".utf8)))
+            WorkloadResolvConf.isWorkloadResolvConf(
+                Array("nameserver 10.198.0.53\n\(WorkloadResolvConf.options)\n".utf8)))
     }
 }

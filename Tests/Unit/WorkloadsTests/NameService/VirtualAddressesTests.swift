@@ -13,18 +13,18 @@ import Workloads
 
     @Test("one's own address is the one that its hash prefers")
     func ownAddress() {
-        let table = VirtualAddresses(domain: domain, own: own)
-        #expect(table.address(of: own) == VirtualAddresses.preferredAddress(own, domain: domain))
+        let table = VirtualAddressTable(domain: domain, own: own)
+        #expect(table.address(of: own) == VirtualAddressTable.preferredAddress(own, domain: domain))
     }
 
     @Test("no two identities share an address, and each keeps its own")
     func distinct() {
-        var table = VirtualAddresses(domain: domain, own: own)
+        var table = VirtualAddressTable(domain: domain, own: own)
         var seen: Set<UInt32> = []
         for number in 0..<5_000 {
-            let first = table.assign(name(number))
+            let first = table.assignAddress(to: name(number))
             #expect(first?.isNew == true)
-            let again = table.assign(name(number))
+            let again = table.assignAddress(to: name(number))
             #expect(again?.address == first?.address && again?.isNew == false)
             seen.insert(first?.address ?? 0)
         }
@@ -34,32 +34,32 @@ import Workloads
 
     @Test("an address and its local half both name the workload")
     func localHalf() throws {
-        var table = VirtualAddresses(domain: domain, own: own)
-        let assigned = table.assign(name(1))
+        var table = VirtualAddressTable(domain: domain, own: own)
+        let assigned = table.assignAddress(to: name(1))
         let address = try #require(assigned).address
         #expect(table.workload(at: address) == name(1))
-        #expect(table.workload(at: VirtualAddresses.loopbackSourceAddress(of: address)) == name(1))
-        #expect(VirtualAddresses.loopbackSourceAddress(of: address) >> 16 == 0xC613)
+        #expect(table.workload(at: VirtualAddressTable.loopbackSourceAddress(of: address)) == name(1))
+        #expect(VirtualAddressTable.loopbackSourceAddress(of: address) >> 16 == 0xC613)
         #expect(table.workload(at: 0xC612_0035) == nil)
     }
 
     @Test("the table is read back as it was written")
     func roundTrip() throws {
-        var table = VirtualAddresses(domain: domain, own: own)
-        for number in 0..<50 { _ = table.assign(name(number)) }
-        let read = try VirtualAddresses(canonical: table.encoded())
+        var table = VirtualAddressTable(domain: domain, own: own)
+        for number in 0..<50 { _ = table.assignAddress(to: name(number)) }
+        let read = try VirtualAddressTable(canonical: table.encoded())
         #expect(read.encoded() == table.encoded())
         #expect(read.address(of: name(7)) == table.address(of: name(7)))
     }
 
     @Test("the last address is given out, and one more refused")
     func full() throws {
-        var table = VirtualAddresses(domain: domain, own: own)
+        var table = VirtualAddressTable(domain: domain, own: own)
         for number in 1..<65_024 {
-            let assigned = table.assign(name(number))
+            let assigned = table.assignAddress(to: name(number))
             try #require(assigned != nil)
         }
-        let oneMore = table.assign(name(65_024))
+        let oneMore = table.assignAddress(to: name(65_024))
         #expect(oneMore == nil)
     }
 
@@ -73,6 +73,6 @@ import Workloads
             ]),
         ])
     func damaged(item: CBOR) {
-        #expect(throws: CBORError.self) { try VirtualAddresses(canonical: item.encoded()) }
+        #expect(throws: CBORError.self) { try VirtualAddressTable(canonical: item.encoded()) }
     }
 }

@@ -17,11 +17,13 @@ struct DiscoveryTests {
         let host = Self.host
         let text: [UInt8] = [0, 0, 16, 0, 1, 0, 0, 0, 120, 0, 4] + own.bytes
         #expect(
-            MulticastDiscoveryGroup.mdns.rewritten(Self.record + own.bytes + text, own: own, as: host) == Self
+            MulticastDiscoveryGroup.mdns.replacingAddress(
+                in: Self.record + own.bytes + text, workloadAddress: own, withHostAddress: host) == Self
                 .record
                 + host.bytes + text)
-        let notice = MulticastDiscoveryGroup.ssdp.rewritten(
-            Array("http://10.198.1.2:80/ http://10.198.1.23/".utf8), own: own, as: host)
+        let notice = MulticastDiscoveryGroup.ssdp.replacingAddress(
+            in: Array("http://10.198.1.2:80/ http://10.198.1.23/".utf8), workloadAddress: own,
+            withHostAddress: host)
         #expect(notice == Array("http://192.168.1.7:80/ http://10.198.1.23/".utf8))
     }
 
@@ -54,7 +56,9 @@ struct DiscoveryTests {
                     MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(read.data).count
                         == read.data.count)
                 precondition(
-                    MulticastDiscoveryGroup.mdns.rewritten(read.data, own: Self.own, as: Self.host).count
+                    MulticastDiscoveryGroup.mdns.replacingAddress(
+                        in: read.data, workloadAddress: Self.own, withHostAddress: Self.host
+                    ).count
                         == read.data.count)
             }
         )

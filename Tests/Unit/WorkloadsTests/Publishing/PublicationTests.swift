@@ -18,7 +18,7 @@ struct PublicationTests {
             ("[1:2:a::]:80", "[1:2:a::]:80", "1:2:a::"),
         ])
     func forms(text: String, spelling: String, address: String) throws {
-        let publication = try Publication(parsing: text)
+        let publication = try PortPublication(parsing: text)
         #expect(publication.spelling == spelling)
         #expect(publication.address?.description ?? "*" == address)
     }
@@ -26,7 +26,7 @@ struct PublicationTests {
     @Test("options are read, and the canonical form keeps them")
     func options() throws {
         let text = "[2001:db8::1]:443:8443,from=192.0.2.0/24,from=2001:db8::/32,proxy=v2,accept-proxy"
-        let publication = try Publication(parsing: text)
+        let publication = try PortPublication(parsing: text)
         #expect(publication.from.map(\.description) == ["192.0.2.0/24", "2001:db8::/32"])
         #expect(publication.header == .v2 && publication.expectsHeader)
         var configuration = WorkloadConfiguration(
@@ -49,7 +49,7 @@ struct PublicationTests {
         ])
     func refusals(text: String, hint: String) {
         do throws(ConfigurationError) {
-            _ = try Publication(parsing: text)
+            _ = try PortPublication(parsing: text)
             Issue.record("\(text) is taken")
         } catch {
             #expect(error.description.contains(hint), "\(error)")
@@ -59,23 +59,29 @@ struct PublicationTests {
     @Test("a port that leads to a workload needs that call, and no program")
     func callee() throws {
         var configuration = WorkloadConfiguration(workload: .gateway)
-        let line = try Publication(parsing: "443:web:8443,from=192.0.2.0/24,proxy=v2", namespace: "shop")
-        #expect(try Publication(parsing: line.spellingWithOptions) == line)
+        let line = try PortPublication(parsing: "443:web:8443,from=192.0.2.0/24,proxy=v2", namespace: "shop")
+        #expect(try PortPublication(parsing: line.spellingWithOptions) == line)
         configuration.publish = [line]
         #expect(configuration.contradictions().first?.error.fix.contains("--call shop/web:8443") == true)
         configuration.calls = [.init(target: try #require(line.callee), port: 8443)]
         #expect(configuration.contradictions().isEmpty && configuration.isGateway)
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
-        configuration.publish.append(try Publication(parsing: "80"))
+        configuration.publish.append(try PortPublication(parsing: "80"))
         #expect(!configuration.isGateway)
     }
 
     @Test("a busy port leaves each other one its reserve, and a single port may have all")
     func shares() {
         let shares = PortConnectionQuota(maximum: 100)
-        #expect(shares.hasRoom(own: 99, all: [99]) && !shares.hasRoom(own: 100, all: [100]))
-        #expect(shares.hasRoom(own: 74, all: [74, 0]) && !shares.hasRoom(own: 75, all: [75, 0]))
-        #expect(shares.hasRoom(own: 24, all: [75, 24]) && !shares.hasRoom(own: 25, all: [75, 25]))
+        #expect(
+            shares.canAcceptClient(portClientCount: 99, clientCountsPerPort: [99])
+                && !shares.canAcceptClient(portClientCount: 100, clientCountsPerPort: [100]))
+        #expect(
+            shares.canAcceptClient(portClientCount: 74, clientCountsPerPort: [74, 0])
+                && !shares.canAcceptClient(portClientCount: 75, clientCountsPerPort: [75, 0]))
+        #expect(
+            shares.canAcceptClient(portClientCount: 24, clientCountsPerPort: [75, 24])
+                && !shares.canAcceptClient(portClientCount: 25, clientCountsPerPort: [75, 25]))
     }
 
     @Test("one port of the host is published once")
@@ -83,7 +89,7 @@ struct PublicationTests {
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(namespace: "default", name: "web"))
         configuration.publish = try ["80:1", "127.0.0.1:80:2", "80/udp", "81:1"].map { text in
-            try Publication(parsing: text)
+            try PortPublication(parsing: text)
         }
         #expect(configuration.contradictions().map(\.index) == [1])
     }
@@ -109,12 +115,12 @@ struct PublicationTests {
         "each client gets a substitute address, and the least recently used one is reassigned when all are taken"
     )
     func substitutes() throws {
-        var substitutes = SubstituteAddresses()
-        let clients = (0..<UInt32(SubstituteAddresses.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
-        let first = clients.map { substitutes.address(for: $0) }
-        #expect(Set(first).count == SubstituteAddresses.count && first[0].description == "198.19.255.1")
-        #expect(substitutes.address(for: clients[0]) == first[0])
-        #expect(substitutes.address(for: IPAddress(v4: 7)) == first[1])
+        var substitutes = SubstituteClientAddresses()
+        let clients = (0..<UInt32(SubstituteClientAddresses.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
+        let first = clients.map { substitutes.assignAddress(for: $0) }
+        #expect(Set(first).count == SubstituteClientAddresses.count && first[0].description == "198.19.255.1")
+        #expect(substitutes.assignAddress(for: clients[0]) == first[0])
+        #expect(substitutes.assignAddress(for: IPAddress(v4: 7)) == first[1])
         #expect(substitutes.all.contains { $0.address == first[1] && $0.client == IPAddress(v4: 7) })
     }
 }

@@ -5,7 +5,7 @@ import Workloads
 
 @Suite("What is kept of records")
 struct RecordBoundTests {
-    private typealias Series = RecordSweep.InstanceRecords
+    private typealias Series = RecordRetentionPlanner.InstanceRecords
 
     private static let now: Int64 = 1_800_000_000
 
@@ -19,7 +19,7 @@ struct RecordBoundTests {
     }
 
     private func over(_ all: [Series], _ bounds: [String: RecordRetention] = [:]) -> [String] {
-        RecordSweep(bounds: bounds).seriesToRemove(all, at: RecordBoundTests.now).map(\.instance)
+        RecordRetentionPlanner(bounds: bounds).recordsToRemove(all, at: RecordBoundTests.now).map(\.instance)
     }
 
     @Test("a workload's newest records are kept, up to its bound, and those of what runs in any case")
@@ -64,7 +64,7 @@ struct RecordBoundTests {
 
     @Test("what is removed is told a line for each workload")
     func removals() {
-        let removed = RecordRemoval.all(of: [
+        let removed = RecordRemovalSummary.summarize([
             RecordBoundTests.series("a", age: 5), RecordBoundTests.series("b", age: 3),
             RecordBoundTests.series("c", of: "a/db"),
         ])
@@ -80,9 +80,9 @@ struct RecordBoundTests {
             ("1MiB,days=90", "1MiB"),
         ])
     func reads(_ text: String, _ spelling: String) throws {
-        let bound = try ConfigurationGrammar.recordRetention(text)
+        let bound = try ConfigurationGrammar.parseRecordRetention(text)
         #expect(bound.description == spelling)
-        #expect(try ConfigurationGrammar.recordRetention(bound.description) == bound)
+        #expect(try ConfigurationGrammar.parseRecordRetention(bound.description) == bound)
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "a", name: "b"))
         configuration.recordBound = bound
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
@@ -92,6 +92,6 @@ struct RecordBoundTests {
         "an invalid record limit is refused",
         arguments: ["", "1", "1023KiB", "2PiB", "1GiB,days=0", "1GiB,keep=3", "none", "1GiB,"])
     func refuses(_ text: String) {
-        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.recordRetention(text) }
+        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.parseRecordRetention(text) }
     }
 }

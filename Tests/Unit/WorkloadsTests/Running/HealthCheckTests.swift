@@ -12,7 +12,7 @@ import Testing
             ("tcp://localhost:5432", "tcp://localhost:5432"), ("5432", "tcp://localhost:5432"),
         ])
     func probes(_ text: String, _ wanted: String) throws {
-        let check = try #require(try ConfigurationGrammar.healthCheck(text))
+        let check = try #require(try ConfigurationGrammar.parseHealthCheck(text))
         guard case .probe(let probe) = check.test else {
             Issue.record("\(check)")
             return
@@ -24,15 +24,17 @@ import Testing
     @Test("a health command runs in a shell if given as a string, and directly if given as a list")
     func commands() throws {
         let shell = HealthCheck(test: .command(["/bin/sh", "-c", "curl -f http://localhost/ || exit 1"]))
-        #expect(try ConfigurationGrammar.healthCheck("curl -f http://localhost/ || exit 1") == shell)
+        #expect(try ConfigurationGrammar.parseHealthCheck("curl -f http://localhost/ || exit 1") == shell)
         #expect(
-            try ConfigurationGrammar.healthCheck(words: ["CMD-SHELL", "curl -f http://localhost/ || exit 1"])
+            try ConfigurationGrammar.parseHealthCheck(words: [
+                "CMD-SHELL", "curl -f http://localhost/ || exit 1",
+            ])
                 == shell)
         let words = HealthCheck(test: .command(["pg_isready", "-q"]))
-        #expect(try ConfigurationGrammar.healthCheck(words: ["CMD", "pg_isready", "-q"]) == words)
-        #expect(try ConfigurationGrammar.healthCheck(words: ["pg_isready", "-q"]) == words)
-        #expect(try ConfigurationGrammar.healthCheck(words: ["NONE"]) == nil)
-        #expect(try ConfigurationGrammar.healthCheck("None") == nil)
+        #expect(try ConfigurationGrammar.parseHealthCheck(words: ["CMD", "pg_isready", "-q"]) == words)
+        #expect(try ConfigurationGrammar.parseHealthCheck(words: ["pg_isready", "-q"]) == words)
+        #expect(try ConfigurationGrammar.parseHealthCheck(words: ["NONE"]) == nil)
+        #expect(try ConfigurationGrammar.parseHealthCheck("None") == nil)
         #expect(try HealthCheck(words.item) == words)
     }
 
@@ -44,7 +46,9 @@ import Testing
             ("http://localhost:99999/", "1 to 65535"), ("http://localhost/ü", "%20"),
         ])
     func refuses(_ text: String, _ fix: String) {
-        let error = #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.healthCheck(text) }
+        let error = #expect(throws: ConfigurationError.self) {
+            try ConfigurationGrammar.parseHealthCheck(text)
+        }
         #expect(error?.fix.contains(fix) == true, "\(error?.fix ?? "")")
     }
 
@@ -54,10 +58,12 @@ import Testing
             ("1m30s", 90_000), ("500ms", 500), ("1.5s", 1_500), ("30", 30_000), ("24h", 86_400_000),
             ("0s", 0),
         ] as [(String, UInt64)] {
-            #expect(try ConfigurationGrammar.duration(text) == .milliseconds(milliseconds), "\(text)")
+            #expect(try ConfigurationGrammar.parseDuration(text) == .milliseconds(milliseconds), "\(text)")
         }
         for text in ["", "s", "5x", "-1s", "24h1s", "1e99s", "nan", "soon"] {
-            #expect(throws: ConfigurationError.self, "\(text)") { try ConfigurationGrammar.duration(text) }
+            #expect(throws: ConfigurationError.self, "\(text)") {
+                try ConfigurationGrammar.parseDuration(text)
+            }
         }
     }
 

@@ -8,7 +8,7 @@ import Testing
         var placement = PlacementSettings()
         placement.reserve.processors = 500
         placement.reserve.memory = 1 << 20
-        for text in texts { try placement.readInstances(text) }
+        for text in texts { try placement.parseInstancesSetting(text) }
         return placement
     }
 
@@ -26,7 +26,7 @@ import Testing
         // As it stands in a file.
         guard case .fields(let fields) = range.value else { throw CBORError.unexpected(field: "range") }
         var again = AutoscalingRange()
-        for case (let name, .text(let text)) in fields { try again.read(name, text) }
+        for case (let name, .text(let text)) in fields { try again.parseSetting(name, text) }
         #expect(again == range)
         #expect(throws: ConfigurationError.self) { try self.place("500m") }
     }

@@ -12,7 +12,7 @@ import Testing
         for (from, targets) in needs {
             all[name(from)] = targets.map { StartDependency(workload: name($0), condition: .started) }
         }
-        return StartDependency.dependencyCycle(among: all)?.map(\.name)
+        return StartDependency.findDependencyCycle(in: all)?.map(\.name)
     }
 
     @Test("a dependency cycle is reported with only its members, and a diamond isn't a cycle")
@@ -36,10 +36,10 @@ import Testing
             ("default/db:service_healthy", .healthy),
             ("db:service_completed_successfully", .completed),
         ] {
-            let need = try ConfigurationGrammar.startDependency(text, namespace: "default")
+            let need = try ConfigurationGrammar.parseStartDependency(text, namespace: "default")
             #expect(need == StartDependency(workload: name("db"), condition: condition))
             #expect(try StartDependency(need.item) == need)
-            #expect(try ConfigurationGrammar.startDependency(need.spelling, namespace: "other") == need)
+            #expect(try ConfigurationGrammar.parseStartDependency(need.spelling, namespace: "other") == need)
         }
         for (text, what, fix) in [
             (
@@ -53,22 +53,22 @@ import Testing
             ("a/b/c", #""a/b/c" is not a valid workload name"#, "write NAME or NAMESPACE/NAME"),
         ] {
             #expect(throws: ConfigurationError(what, fix: fix)) {
-                try ConfigurationGrammar.startDependency(text, namespace: "default")
+                try ConfigurationGrammar.parseStartDependency(text, namespace: "default")
             }
         }
         for text in ["", ":healthy"] {
             #expect(throws: ConfigurationError.self, "\(text)") {
-                try ConfigurationGrammar.startDependency(text, namespace: "default")
+                try ConfigurationGrammar.parseStartDependency(text, namespace: "default")
             }
         }
-        #expect(try ConfigurationGrammar.restartPolicy("no") == .never)
-        #expect(try ConfigurationGrammar.restartPolicy("unless-stopped") == .always)
+        #expect(try ConfigurationGrammar.parseRestartPolicy("no") == .never)
+        #expect(try ConfigurationGrammar.parseRestartPolicy("unless-stopped") == .always)
         for (text, fix) in [
             ("on-failure:5", "write on-failure; it retries indefinitely with growing delays"),
             ("sometimes", "write always, on-failure or no"),
         ] {
             #expect(throws: ConfigurationError("unknown restart policy \(text)", fix: fix)) {
-                try ConfigurationGrammar.restartPolicy(text)
+                try ConfigurationGrammar.parseRestartPolicy(text)
             }
         }
     }

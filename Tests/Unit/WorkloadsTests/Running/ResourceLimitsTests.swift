@@ -7,7 +7,7 @@ import Testing
 @Suite("What a workload may take of its host") struct ResourceLimitsTests {
     private func limits(_ texts: String...) throws(ConfigurationError) -> ResourceLimits {
         var limits = ResourceLimits()
-        for text in texts { try ConfigurationGrammar.limit(text, into: &limits) }
+        for text in texts { try ConfigurationGrammar.parseResourceLimit(text, into: &limits) }
         return limits
     }
 
@@ -33,7 +33,7 @@ import Testing
         #expect(try ResourceLimits(all.item) == all)
         guard case .list(let items) = all.value else { throw CBORError.unexpected(field: "limits") }
         var again = ResourceLimits()
-        for case .text(let text) in items { try ConfigurationGrammar.limit(text, into: &again) }
+        for case .text(let text) in items { try ConfigurationGrammar.parseResourceLimit(text, into: &again) }
         #expect(again == all)
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "a", name: "b"))
         configuration.limits = all

@@ -12,7 +12,7 @@ import Testing
 
     private static func schedule(_ text: String, zone: String? = nil) throws -> Schedule {
         var schedule = Schedule()
-        try schedule.read(text)
+        try schedule.parseSetting(text)
         schedule.zone = schedule.zone ?? zone
         return schedule
     }
@@ -20,7 +20,8 @@ import Testing
     private static func times(_ schedule: Schedule, after start: Int64, _ count: Int = 4) -> [Int64] {
         var times: [Int64] = []
         while times.count < count,
-            let next = schedule.next(after: WallTime(seconds: times.last ?? start), berlin)
+            let next = schedule.nextStartTime(
+                after: WallTime(seconds: times.last ?? start), zoneOffset: berlin)
         { times.append(next.seconds) }
         return times
     }
@@ -76,7 +77,7 @@ import Testing
         ])
     func refused(text: String, what: String, fix: String) throws {
         var schedule = Schedule()
-        let error = try #require(throws: ConfigurationError.self) { try schedule.read(text) }
+        let error = try #require(throws: ConfigurationError.self) { try schedule.parseSetting(text) }
         #expect(error.what.contains(what) && error.fix.contains(fix), "\(error)")
     }
 
@@ -104,9 +105,11 @@ import Testing
             "schedule",
             { bytes in
                 var schedule = Schedule()
-                guard (try? schedule.read(String(decoding: bytes, as: UTF8.self))) != nil else { return }
+                guard (try? schedule.parseSetting(String(decoding: bytes, as: UTF8.self))) != nil else {
+                    return
+                }
                 precondition((try? Schedule(schedule.item)) == schedule)
-                _ = schedule.next(after: WallTime(seconds: 0), ScheduleTests.berlin)
+                _ = schedule.nextStartTime(after: WallTime(seconds: 0), zoneOffset: ScheduleTests.berlin)
             }
         )
         try Mutations.check("schedule", of: [property], from: seeds.map { Array($0.utf8) }, rounds: 1_000)

@@ -97,7 +97,7 @@ extension IndexRoot {
     }
 
     init(canonical encoded: [UInt8]) throws(CBORError) {
-        let (format, fields) = try CBORFields.message(encoded, of: "root of an index")
+        let (format, fields) = try CBORFields.decodeMessage(encoded, of: "root of an index")
         try fields.require(format == IndexRoot.format)
         for item in try fields.array(0) {
             let pair = try CBORFields(array: item, of: "volume")

@@ -47,7 +47,7 @@ enum ScanMessage: Equatable {
     }
 
     init(canonical bytes: [UInt8]) throws {
-        let (kind, fields) = try CBORFields.message(bytes)
+        let (kind, fields) = try CBORFields.decodeMessage(bytes)
         func numbers(_ key: UInt64) throws -> [UInt64] { try fields.list(key) { $0.asUnsigned } }
         func failure(_ key: UInt64) throws -> CommandError {
             let pair = try CBORFields(array: fields[key])

@@ -51,8 +51,10 @@ final class ScannedTree {
         if (try? load()) == true { return }
         unlink(stampsFile)
         (index, directories, stamps, unsettled) = (PagedIndex(in: directory), [:], [:], [])
-        for name in FileBytes.names(in: directory + "/pages") { unlink("\(directory)/pages/\(name)") }
-        removed = Set(FileBytes.names(in: directory + "/files").compactMap { UInt64($0) })
+        for name in FileBytes.entryNames(inDirectory: directory + "/pages") {
+            unlink("\(directory)/pages/\(name)")
+        }
+        removed = Set(FileBytes.entryNames(inDirectory: directory + "/files").compactMap { UInt64($0) })
     }
 
     private func load() throws -> Bool {

@@ -306,7 +306,9 @@ struct CopyReceiver {
         }
         try sync(pages: emptyIndex, since: emptyIndex, files: changed, and: [])
         let replaced = try old.references(notIn: new)
-        guard Durable.rename(nextFile, to: indexFile) else { throw DiskSpace.writeError(indexFile) }
+        guard DurableFileOperations.rename(nextFile, to: indexFile) else {
+            throw DiskSpace.writeError(indexFile)
+        }
         unlink(journalFile)
         for id in gone { unlink(SnapshotStore.file(id, in: store.directory)) }
         for reference in replaced.groups + replaced.pages { unlink(old.path(of: reference.value)) }
@@ -335,7 +337,8 @@ struct CopyReceiver {
             pages.formUnion((all.groups + all.pages).map(\.value.hex))
         }
         SnapshotStore.removeContentFiles(store.directory, keeping: files.contains)
-        for name in FileBytes.names(in: store.directory + "/pages") where !pages.contains(name) {
+        for name in FileBytes.entryNames(inDirectory: store.directory + "/pages") where !pages.contains(name)
+        {
             unlink("\(store.directory)/pages/\(name)")
         }
     }

@@ -32,7 +32,8 @@ struct SnapshotOwners: Equatable {
 
     /// Loads the cached upper bound from the store, or computes it from `index` if there is none.
     init(cachedIn directory: String, of index: PagedIndex) throws {
-        let ids: [UInt32] = (FileBytes.text(directory + "/owners") ?? "").split(separator: ":").compactMap {
+        let ids: [UInt32] = (FileBytes.readText(directory + "/owners") ?? "").split(separator: ":").compactMap
+        {
             UInt32($0)
         }
         guard ids.count == 2 else {
@@ -68,7 +69,7 @@ struct SnapshotOwners: Equatable {
                 throw UnusableOwnersError(highest: bound.text)
             }
         }
-        try? FileBytes.update(directory + "/owners", with: Array(bound.text.utf8), isDurable: true)
+        try? FileBytes.updateIfChanged(directory + "/owners", with: Array(bound.text.utf8), isDurable: true)
     }
 
     private var text: String { "\(user):\(group)" }

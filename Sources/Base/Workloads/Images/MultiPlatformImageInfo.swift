@@ -1,0 +1,34 @@
+// The multi-platform registry index that a deployment order's image came from. A host with another CPU architecture runs that
+// index's image for its own platform.
+
+import Primitives
+
+package struct MultiPlatformImageInfo: Hashable, Sendable {
+    /// The CPU architecture of the order's image, in image notation, such as `amd64`.
+    package var architecture: String
+    /// The digest of the index that the tag resolved to in its registry; empty for an image that was built or imported.
+    package var index: String
+    /// The architectures for which the registry has this version of the image.
+    package var platforms: [String]
+
+    package init(of image: StoredImage) {
+        architecture = image.architecture
+        index = image.index
+        platforms = image.platforms
+    }
+
+    /// Returns whether a host of the given architecture needs a different image than the order's, and the registry has one.
+    package func hasVariant(forArchitecture own: String) -> Bool {
+        architecture != own && platforms.contains(own)
+    }
+
+    var item: CBOR { .array([.text(architecture), .text(index), .texts(platforms)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "image's origin", atLeast: 3)
+        architecture = try fields.text(0)
+        index = try fields.text(1)
+        platforms = try fields.texts(2)
+        try fields.require(index.isEmpty || ImageName.isDigest(index))
+    }
+}

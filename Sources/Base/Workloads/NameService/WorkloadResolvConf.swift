@@ -1,0 +1,41 @@
+// A workload's DNS resolver configuration, which points to its sidecar at an address that exists only inside the workload.
+
+import Identity
+import Primitives
+
+package enum WorkloadResolvConf {
+    /// The options line of a workload's resolv.conf, which also distinguishes that file from a host's.
+    package static let options = "options timeout:2 attempts:5 ndots:0"
+
+    package static let port: UInt16 = 53
+
+    /// Whether a resolv.conf is a workload's.
+    package static func isWorkloadResolvConf(_ file: [UInt8]) -> Bool {
+        nameServers(in: file).contains { server in
+            guard let range = server.v4.map({ VirtualAddressRange(containing: $0) }),
+                range.nameService.address == server
+            else { return false }
+            // In a private range, also require the options line, because a host's real name server may have the same address.
+            return range == .original
+                || wordsByLine(of: file).contains { $0.joined(separator: " ") == options }
+        }
+    }
+
+    /// Returns the name servers of a resolv.conf, without duplicates.
+    package static func nameServers(in file: [UInt8]) -> [IPAddress] {
+        var found: [IPAddress] = []
+        for words in wordsByLine(of: file) where words.count > 1 && words[0] == "nameserver" {
+            let text = words[1].prefix { $0 != "#" && $0 != ";" }
+            if let address = IPAddress(literal: String(text)), !found.contains(address) {
+                found.append(address)
+            }
+        }
+        return found
+    }
+
+    private static func wordsByLine(of file: [UInt8]) -> [[String]] {
+        file.split(separator: UInt8(ascii: "\n")).map { line in
+            line.split { $0 == 32 || $0 == 9 || $0 == 13 }.map { String(decoding: $0, as: UTF8.self) }
+        }
+    }
+}

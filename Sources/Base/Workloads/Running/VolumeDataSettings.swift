@@ -1,0 +1,137 @@
+// The settings for the data in a workload's mounts. Changing them doesn't restart the workload.
+
+import Primitives
+
+package struct VolumeDataSettings: Hashable, Sendable {
+    /// The mounts that aren't treated as the workload's data, each identified by its target or its source.
+    package struct ExcludedMounts: Hashable, Sendable {
+        package var scratch: [String] = []
+        package var shared: [String] = []
+        package var local: [String] = []
+
+        package init() {}
+
+        /// Each entry, with the role that it gives its mount.
+        package var entries: [(text: String, role: Mount.Role)] {
+            scratch.map { ($0, .scratch) } + shared.map { ($0, .shared) } + local.map { ($0, .local) }
+        }
+
+        package static func parseMountEntry(_ text: String) throws(ConfigurationError) -> String {
+            guard !text.isEmpty else {
+                throw ConfigurationError(
+                    "an entry is empty", fix: "specify a mount's target path, such as /cache")
+            }
+            var entry: Substring = text[...]
+            while entry.count > 1, entry.hasSuffix("/") { entry.removeLast() }
+            return String(entry)
+        }
+    }
+
+    /// The number of hosts that store the data, including the workload's own host.
+    package var copies: UInt64 = 1
+    /// A counter that increases each time that the data moves to another home host. Set by `mesh`, never by a config file.
+    package var epoch: UInt64 = 0
+    package var backup: BackupSettings?
+    /// Whether another host takes over automatically when the data's home host is lost.
+    package var takesOver = false
+    /// The identity of the takeover lease, present from the first deployment order with `takesOver`. Set by `mesh`, never by a
+    /// config file.
+    package var leaseOrigin: TakeoverLeaseIdentity?
+    /// The machine id of the home host; 0 if unknown. Another machine that takes the same host name may not create a new volume.
+    package var homeMachine: UInt64 = 0
+    package var exceptions = ExcludedMounts()
+    /// The maximum time for which the program is paused for a snapshot, in seconds.
+    package var pauseSeconds: UInt64 = 1
+    /// Whether the service has its own home host and snapshots, separate from the rest of its project.
+    package var isIndependent: Bool = false
+    /// The snapshot group. Services with the same namespace, home host and group share their snapshots. Set by `mesh`, never by a
+    /// config file.
+    package var group: String = ""
+
+    /// Whether the config requests copies, backups or automatic takeover.
+    package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
+
+    /// The identity of the service's takeover lease; nil if it runs without a lease.
+    package var lease: TakeoverLeaseIdentity? { takesOver ? leaseOrigin : nil }
+
+    package init() {}
+
+    package static func parseCopyCount(_ text: String) throws(ConfigurationError) -> UInt64 {
+        guard let number = UInt64(text), (1...Limits.volumeCopiesMaximum).contains(number) else {
+            throw ConfigurationError(
+                "copies \"\(text)\" isn't a number from 1 to \(Limits.volumeCopiesMaximum)",
+                fix: "write 2 for one copy on another host")
+        }
+        return number
+    }
+
+    package static func parsePauseSeconds(_ text: String) throws(ConfigurationError) -> UInt64 {
+        let seconds: UInt64 = try ConfigurationGrammar.parseDuration(text).milliseconds / 1_000
+        guard (1...Limits.pauseSecondsMaximum).contains(seconds) else {
+            throw ConfigurationError(
+                "pause \"\(text)\" isn't between 1s and \(Limits.pauseSecondsMaximum)s",
+                fix: "write 30s, for example")
+        }
+        return seconds
+    }
+
+    var item: CBOR {
+        let grouping: [CBOR] = group.isEmpty && !isIndependent ? [] : [.text(group), .bool(isIndependent)]
+        let pause: [CBOR] = pauseSeconds == 1 && grouping.isEmpty ? [] : [.unsigned(pauseSeconds)]
+        let more: [CBOR] =
+            homeMachine == 0 && exceptions == ExcludedMounts() && pause.isEmpty
+            ? []
+            : [
+                .unsigned(homeMachine), .texts(exceptions.scratch), .texts(exceptions.shared),
+                .texts(exceptions.local),
+            ]
+        let takeover: [CBOR] =
+            takesOver || leaseOrigin != nil || !more.isEmpty
+            ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
+        let first: [CBOR] = [.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]
+        return .array(first + takeover + more + pause + grouping)
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "copies")
+        copies = try fields.unsigned(0, in: 1...UInt64.max)
+        epoch = try fields.unsigned(1)
+        backup = fields[2].flatMap(BackupSettings.init)
+        guard let origin = fields[4] else { return }
+        takesOver = fields.isTrue(3)
+        leaseOrigin = try? TakeoverLeaseIdentity(origin)
+        guard fields.has(8) else { return }
+        homeMachine = try fields.unsigned(5)
+        exceptions.scratch = try fields.texts(6)
+        exceptions.shared = try fields.texts(7)
+        exceptions.local = try fields.texts(8)
+        if fields.has(9) { pauseSeconds = try fields.unsigned(9, in: 1...Limits.pauseSecondsMaximum) }
+        group = fields[10]?.asText ?? ""
+        isIndependent = fields.isTrue(11)
+    }
+}
+
+/// Identifies a takeover lease, and distinguishes it from the leases of earlier workloads of the same name.
+package struct TakeoverLeaseIdentity: Hashable, Sendable {
+    /// The data's home host when the lease was created, which is the lease's first voter.
+    package let host: String
+    /// The time at which the lease was created, in milliseconds since 1970.
+    package let time: UInt64
+
+    package init(host: String, time: UInt64) {
+        self.host = host
+        self.time = time
+    }
+
+    package var item: CBOR { .array([.text(host), .unsigned(time)]) }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lease")
+        try self.init(host: fields.text(0), time: fields.unsigned(1))
+    }
+}
+
+extension Limits {
+    package static let volumeCopiesMaximum: UInt64 = 5
+    package static let pauseSecondsMaximum: UInt64 = 600
+}

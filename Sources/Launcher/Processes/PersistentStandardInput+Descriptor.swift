@@ -1,0 +1,30 @@
+import CLinuxShims
+import Glibc
+import SystemIO
+import Workloads
+
+extension PersistentStandardInput {
+    /// Opens the terminal or pipe that the deployment order requests as the program's stdin. The launcher holds the other end
+    /// open until it exits, and never writes to it.
+    ///
+    /// - Parameter program: the program's name, or empty in a single-program workload.
+    /// - Returns: nil if no such input is requested.
+    static func descriptor(for program: String) throws(LaunchFailure) -> Int32? {
+        switch Directories.environment(variableName).flatMap({ PersistentStandardInput(of: program, in: $0) })
+        {
+        case nil: return nil
+        case .terminal:
+            guard let pair = PseudoTerminalPair() else {
+                throw LaunchFailure(
+                    "cannot open a terminal: \(errorText(errno))",
+                    fix: "mount /dev/pts, or remove the key tty")
+            }
+            return pair.slave
+        case .pipe:
+            var ends: [Int32] = [-1, -1]
+            try checked(mesh_pipe(&ends), "pipe")
+            _ = fcntl(ends[0], F_SETFL, 0)
+            return ends[0]
+        }
+    }
+}
