@@ -14,19 +14,19 @@ struct ContainerHook {
     private let failure: String
 
     func run() throws(LaunchFailure) -> Never {
-        let parent: String = Directories.paths(for: Account.current()).instancesDirectory
+        let parent: String = Directories.paths(for: UnixAccount.current()).instancesDirectory
         // A restarted container may still have the directory of its previous launch.
         let running: [String] = FileBytes.entryNames(inDirectory: parent).map { parent + "/" + $0 }.filter {
             FileBytes.isLocked($0 + "/" + InstanceDirectory.launchName)
         }
         let found: String? =
             running.isEmpty
-            ? "\(failure): no launch is running in \(parent)" : running.compactMap(requestFailure).first
+            ? "\(failure): no launch is running in \(parent)" : running.compactMap(sendRequest).first
         if let found { throw LaunchFailure(found, fix: "", exitCode: 1) }
         exit(0)
     }
 
-    private func requestFailure(of directory: String) -> String? {
+    private func sendRequest(toSidecarIn directory: String) -> String? {
         guard
             let socket = Socket.connected(to: directory + "/" + MeshPaths.adminSocketName, isBlocking: false)
         else {

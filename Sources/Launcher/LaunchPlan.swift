@@ -11,14 +11,14 @@ struct LaunchPlan {
     var command: [SystemText]
     /// The config file's real path.
     var configurationFile: String?
-    var account: Account
+    var account: UnixAccount
     var paths: MeshPaths
     var identity: IDMappingPlan
     var ownAddress: WorkloadAddresses
     @Boxed var masks: MaskPlan
     var instance: InstanceID
     /// The file that the command's first word resolves to.
-    @Boxed var executable: ExecutableImage
+    @Boxed var executable: OpenExecutable
     /// The digests of the executable. Root computes them early when launching for another user; otherwise they are computed while
     /// the sidecar loads.
     var digest: GrantedExecutable?
@@ -53,22 +53,25 @@ struct LaunchPlan {
     let launcher = getpid()
     var joins: Bool
     var logsToStandardError: Bool
-    var notify: NotifyPlan?
+    var notify: NotifySocketPlan?
     /// Renews the certificate if this launch runs on a guest (a container that has joined the domain); otherwise nil.
-    @Boxed var guest: GuestRenewal?
+    @Boxed var guest: GuestCertificateRenewer?
     /// The command line's overrides of the config file.
     var flags = LaunchFlags()
 
     var instanceDirectory: String { paths.instanceDirectory(instance) }
-    var sharedMemory: [SharedMemory] { SharedMemory.all(configuration, in: instanceDirectory) }
+    var sharedMemory: [SharedMemoryDirectory] {
+        SharedMemoryDirectory.all(configuration, in: instanceDirectory)
+    }
 
     /// Returns the start message that the launcher sends to a new sidecar.
     ///
     /// - Parameters:
     ///   - current: the encoded configuration in effect, if it has changed since the launch.
     ///   - other: the instance ID of a gateway that has started alongside its predecessor.
-    func sidecarStart(
-        incarnation: UInt64, digest: GrantedExecutable?, current: [UInt8]? = nil, as other: InstanceID? = nil
+    func sidecarStartMessage(
+        incarnation: UInt64, digest: GrantedExecutable?, currentConfiguration current: [UInt8]? = nil,
+        instanceOverride other: InstanceID? = nil
     ) -> SidecarStartParameters {
         SidecarStartParameters(
             configuration: current ?? configuration.encoded(), instance: other ?? instance,
@@ -81,7 +84,7 @@ struct LaunchPlan {
 }
 
 /// The service manager's notification socket, and the relay that the workload sees in its place.
-struct NotifyPlan {
+struct NotifySocketPlan {
     /// The value of $NOTIFY_SOCKET in the launcher's environment.
     var manager: String
     /// The path of the launcher's socket that relays notifications to the service manager.

@@ -37,7 +37,7 @@ extension LaunchPlan {
         for space in datapath == .veth ? [NetworkPlan.Namespace.mesh, .workload] : [.workload] {
             var ipv6 = datapath == .veth ? NetworkPlan.settingsOfIPv6 : []
             if space == .workload { ipv6.append(NetworkPlan.withoutIPv6) }
-            for setting in NetworkPlan.settings(space, pingGroups: pings) + ipv6 {
+            for setting in NetworkPlan.sysctls(space, pingGroups: pings) + ipv6 {
                 lines.append("  \(space.letter) \(setting.path) = \(setting.value)")
             }
         }

@@ -12,27 +12,27 @@ struct LaunchPreparation {
     /// The file descriptors that the launcher inherited and passes on to the program.
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
-    let account = Account.current()
+    let account = UnixAccount.current()
     /// The instance directory and sidecar, which are started before planning finishes. Unused unless the action is a launch.
-    let earlyLaunch = EarlyLaunch()
+    let earlyLaunch = EarlyLaunchResources()
 
     /// Returns the configuration to run, merged from the config file and the flags.
-    func configuration() throws(LaunchFailure) -> WorkloadConfiguration {
+    func loadConfiguration() throws(LaunchFailure) -> WorkloadConfiguration {
         var file: WorkloadConfiguration?
         if let path = arguments.configurationFile {
             file = try ConfigurationCache.load(
                 path, paths: Directories.paths(for: account), account: account, programs: programs)
         }
-        let told = ReportedCommand.of(givenCommand)
+        let told = ReportedCommand.abbreviate(givenCommand)
         if arguments.action == .printConfiguration, told != arguments.command {
             throw LaunchFailure(
                 "cannot write the command to a config file: it exceeds "
                     + "\(Limits.toldCommandBytesMaximum) bytes or is not valid UTF-8",
                 fix: "omit the command here, and pass it after -- at each launch")
         }
-        var configuration = try arguments.overrides.configuration(
-            over: file, command: told, suffix: LaunchPreparation.randomSuffix(),
-            trustDomain: localTrustDomain, runs: arguments.action != .printConfiguration)
+        var configuration = try arguments.overrides.mergedConfiguration(
+            over: file, command: told, nameSuffix: LaunchPreparation.randomSuffix(),
+            trustDomain: localTrustDomain, requiresCommand: arguments.action != .printConfiguration)
         // Drop the readiness check for an unmanaged launch, because only the runner would ever report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
         if arguments.forwards, configuration.isGateway {
@@ -53,14 +53,14 @@ struct LaunchPreparation {
 
     /// Plans the launch. If root launches for a configured user, this first switches to that user. Also starts the node, except
     /// in a dry run.
-    func plan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
+    func makeLaunchPlan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
         try LaunchPreparation.rejectInheritedListeners()
         try LaunchPreparation.rejectRelativeDirectories()
         if arguments.action == .launch { try LaunchPreparation.rejectNestedLaunch() }
         // Resolve paths before the working directory changes, because the config file and the command may be relative to it.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.randomBytes(16))!
-        if arguments.action == .launch { PersistentRuntime.setUp(for: account) }
+        if arguments.action == .launch { PersistentRuntimeDirectory.setUp(for: account) }
         var system = Directories.paths(for: account)
         let images = try prepareImages(configuration, instance, system)
         let image = images.first
@@ -69,12 +69,12 @@ struct LaunchPreparation {
         // Bind published ports before switching users, because the launching user may be allowed to bind privileged ports. A
         // failure is also reported early this way.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
-        var guest: GuestRenewal?
+        var guest: GuestCertificateRenewer?
         if arguments.action == .launch {
             try LaunchPreparation.makeDirectories(system, account)
             system = try SystemNode.selectNode(system, account)
             guest = try joinAsGuest(configuration, system)
-            try RunDirectories.make(for: configuration)
+            try SharedRunDirectories.make(for: configuration)
         }
         let owner = try resolveOwner(configuration, images, executable, instance, system)
         if arguments.action == .launch, image == nil, !configuration.isGateway {
@@ -86,11 +86,12 @@ struct LaunchPreparation {
             configuration: configuration, command: command, configurationFile: configurationFile,
             account: owner.account, paths: owner.paths, identity: owner.identity,
             ownAddress: owner.address, masks: masks, instance: instance,
-            executable: executable, sidecar: try programs.meshExecutable("mesh-sidecar"), environment: [],
+            executable: executable, sidecar: try programs.meshExecutablePath("mesh-sidecar"), environment: [],
             workingDirectory: LaunchPreparation.workingDirectory(), handed: handed, joins: arguments.joins,
             logsToStandardError: arguments.logsToStandardError)
-        plan.ownAddress = owner.address.moved(
-            to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
+        plan.ownAddress = owner.address.translated(
+            to: try WorkloadIPRangeSelector.chooseRanges(
+                configuration, in: owner.paths, storesChoice: arguments.action == .launch))
         plan.digest = owner.digest
         plan.guest = guest
         plan.isForOtherUser = owner.account.userID != account.userID
@@ -98,23 +99,25 @@ struct LaunchPreparation {
         plan.isProcessOne = image != nil && runsAsPID1(configuration)
         plan.isService = isManaged && configuration.restart == .always && !configuration.schedule.isSet
         do throws(ConfigurationError) {
-            plan.flags = try arguments.overrides.flags(
-                in: configuration.workload.namespace, command: arguments.command,
+            plan.flags = try arguments.overrides.parsedFlags(
+                inNamespace: configuration.workload.namespace, command: arguments.command,
                 trustDomain: localTrustDomain)
         } catch { throw LaunchFailure(error) }
         try plan.addInheritedEnvironment(of: image?.image, programs)
         for (program, prepared) in zip(
             LaunchPreparation.programsWithOwnImage(configuration), images.dropFirst())
         {
-            try plan.add(program, prepared)
+            try plan.addProgramWithImage(program, prepared)
         }
         return plan
     }
 
     private func joinAsGuest(_ configuration: WorkloadConfiguration, _ paths: MeshPaths) throws(LaunchFailure)
-        -> GuestRenewal?
+        -> GuestCertificateRenewer?
     {
-        guard var guest = try GuestRenewal(for: configuration.workload, paths, programs) else { return nil }
+        guard var guest = try GuestCertificateRenewer(for: configuration.workload, paths, programs) else {
+            return nil
+        }
         if configuration.images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 {
             throw LaunchFailure(
                 "a launch that changes to the user \(name) cannot renew a guest's certificate",
@@ -124,19 +127,19 @@ struct LaunchPreparation {
         return guest
     }
 
-    private var isManaged: Bool { Directories.environment(MeshPaths.instanceNumberName) != nil }
+    private var isManaged: Bool { Directories.environmentVariable(MeshPaths.instanceNumberName) != nil }
 
     /// Returns whether an image's program should run as PID 1. A runner requests this with an environment variable. Runners of
     /// earlier releases don't set it, so their workloads run under init.
     private func runsAsPID1(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
-            ? Directories.environment(MeshPaths.processOneName) != nil
+            ? Directories.environmentVariable(MeshPaths.processOneName) != nil
             : !arguments.hasInit && configuration.hasInit != true
     }
 
     /// The account that the workload runs as, with its directories, ID mapping and address.
-    private struct Owner {
-        let account: Account
+    private struct WorkloadOwner {
+        let account: UnixAccount
         let paths: MeshPaths
         let identity: IDMappingPlan
         let address: WorkloadAddresses
@@ -147,23 +150,23 @@ struct LaunchPreparation {
     /// Determines the workload's owner. Starts the node, and starts the sidecar as soon as its user is known.
     private func resolveOwner(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
-        _ executable: ExecutableImage, _ instance: InstanceID, _ system: MeshPaths
-    ) throws(LaunchFailure) -> Owner {
+        _ executable: OpenExecutable, _ instance: InstanceID, _ system: MeshPaths
+    ) throws(LaunchFailure) -> WorkloadOwner {
         let isLaunch = arguments.action == .launch
         // Switch to a host user only without an image, because an image's `user` refers to the image's own users.
         guard images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 else {
             let identity = try chooseIDsAndStartSidecar(configuration, images, instance, system, account)
-            return Owner(
+            return WorkloadOwner(
                 account: account, paths: system, identity: identity,
                 address: try startNodeAndGetAddress(configuration, system))
         }
         let address = try startNodeAndGetAddress(configuration, system)
         // Hash the executable as root, because the target user may not be able to read the file. Root vouches for the digest.
         let digest = isLaunch ? executable.certifiedDigests(cache: system.cache) : nil
-        let (account, paths) = try SystemLaunch.switchToUser(
+        let (account, paths) = try LaunchAsUser.switchToUser(
             name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
         if isLaunch { try LaunchPreparation.makeDirectories(paths, account) }
-        return Owner(
+        return WorkloadOwner(
             account: account, paths: paths,
             identity: try chooseIDsAndStartSidecar(configuration, images, instance, paths, account),
             address: address,
@@ -174,7 +177,7 @@ struct LaunchPreparation {
         _ configuration: WorkloadConfiguration, _ system: MeshPaths
     ) throws(LaunchFailure) -> WorkloadAddresses {
         if arguments.action == .launch {
-            try NodeStart.ensureRunning(system, programs: programs, mayReplace: true)
+            try NodeStarter.ensureRunning(system, programs: programs, mayReplace: true)
         }
         return try WorkloadAddresses.resolve(
             configuration.workload, in: system, waits: arguments.action == .launch)
@@ -184,7 +187,7 @@ struct LaunchPreparation {
     private func chooseIDsAndStartSidecar(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
         _ instance: InstanceID,
-        _ paths: MeshPaths, _ account: Account
+        _ paths: MeshPaths, _ account: UnixAccount
     ) throws(LaunchFailure) -> IDMappingPlan {
         let identity =
             if let image = images.first {
@@ -193,10 +196,10 @@ struct LaunchPreparation {
         guard arguments.action == .launch else { return identity }
         // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway gets one so that the runner's
         // user can inspect the process.
-        try earlyLaunch.start(
-            in: try InstanceDirectory(instance, in: paths), try programs.meshExecutable("mesh-sidecar"),
+        try earlyLaunch.startSidecar(
+            in: try InstanceDirectory(instance, in: paths), try programs.meshExecutablePath("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
-            logs: !arguments.logsToStandardError)
+            logsToFile: !arguments.logsToStandardError)
         return identity
     }
 
@@ -232,11 +235,11 @@ struct LaunchPreparation {
     /// Changes to the configured working directory, then finds the command of a program that runs without an image.
     private func findHostProgram(
         _ configuration: WorkloadConfiguration
-    ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
+    ) throws(LaunchFailure) -> ([SystemText], OpenExecutable) {
         if configuration.isGateway {
             // A gateway runs only the sidecar, so the certificate identifies the sidecar's executable.
-            let sidecar = SystemText(try programs.meshExecutable("mesh-sidecar"))
-            return ([sidecar], ExecutableImage.open(sidecar))
+            let sidecar = SystemText(try programs.meshExecutablePath("mesh-sidecar"))
+            return ([sidecar], OpenExecutable.open(sidecar))
         }
         let directory = configuration.image.directory
         if !directory.isEmpty {
@@ -252,30 +255,35 @@ struct LaunchPreparation {
         for program in configuration.programs where program.directory == nil {
             _ = try LaunchPreparation.findCommand(SystemText(program.command[0]), path)
         }
-        return (command, ExecutableImage.open(try LaunchPreparation.findCommand(command[0], path)))
+        return (command, OpenExecutable.open(try LaunchPreparation.findCommand(command[0], path)))
     }
 
     /// Throws if a mesh directory variable is a relative path, which each process could resolve differently.
     private static func rejectRelativeDirectories() throws(LaunchFailure) {
         for name in MeshPaths.ownVariables {
-            guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
+            guard let directory = Directories.environmentVariable(name), !directory.hasPrefix("/") else {
+                continue
+            }
             throw LaunchFailure(
                 "\(name)=\(directory) is not an absolute path", fix: "use a path that starts with /")
         }
     }
 
-    static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
+    static func makeDirectories(_ paths: MeshPaths, _ account: UnixAccount) throws(LaunchFailure) {
         // Create the state directory first, because it may contain the runtime directory, and implicitly created parents are
         // world-readable.
         for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
             (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
-        ] { try Directories.createPrivate(directory, owner: account.userID, setting: variable) }
+        ] {
+            try Directories.createPrivateDirectory(
+                directory, owner: account.userID, overrideVariable: variable)
+        }
         // Create these directories so that they are masked; otherwise the program could create them itself. Failure is ignored,
         // because on a read-only file system the program can't create them either.
         for directory in [paths.config, paths.cache] {
-            try? Directories.createPrivate(
-                directory, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
+            try? Directories.createPrivateDirectory(
+                directory, owner: account.userID, overrideVariable: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
     }
 
@@ -303,8 +311,8 @@ struct LaunchPreparation {
 
     /// Throws if a service manager passed listening sockets (socket activation), because they would bypass the sidecar.
     private static func rejectInheritedListeners() throws(LaunchFailure) {
-        guard let count = Directories.environment("LISTEN_FDS"), count != "0" else { return }
-        if let owner = Directories.environment("LISTEN_PID"), owner != String(getpid()) { return }
+        guard let count = Directories.environmentVariable("LISTEN_FDS"), count != "0" else { return }
+        if let owner = Directories.environmentVariable("LISTEN_PID"), owner != String(getpid()) { return }
         throw LaunchFailure(
             "LISTEN_FDS=\(count) passes host network sockets, which a workload cannot use",
             fix: "remove the socket unit, and let the program listen itself (--serve)")
@@ -360,8 +368,8 @@ extension LaunchPlan {
     {
         guard let image else {
             stopSignal = ImageSettings.signalNumber(configuration.image.stopSignal) ?? SIGTERM
-            notify = Directories.environment("NOTIFY_SOCKET").map {
-                NotifyPlan(manager: $0, relay: instanceDirectory + "/notify.sock")
+            notify = Directories.environmentVariable("NOTIFY_SOCKET").map {
+                NotifySocketPlan(manager: $0, relay: instanceDirectory + "/notify.sock")
             }
             if let inside = notify?.workloadPath, !masks.hides(inside), inside != notify?.relay {
                 throw LaunchFailure(
@@ -373,13 +381,14 @@ extension LaunchPlan {
             if !configuration.image.directory.isEmpty, let workingDirectory {
                 variables.set(SystemText(Array("PWD=".utf8) + workingDirectory.bytes))
             }
-            try DevicePlan(configuration.image, programs: programs).addVariables(&variables, under: [])
+            try DevicePlan(configuration.image, programs: programs).addVariables(&variables, unlessSetIn: [])
             for variable in configuration.image.environment { variables.set(SystemText(variable)) }
-            variables.prepare(hasState: configuration.hasState, notifySocket: notify?.workloadPath)
+            variables.applySandboxOverrides(
+                hasState: configuration.hasState, notifySocket: notify?.workloadPath)
             environment = variables.variables
             return
         }
-        try image.rejectHiddenVolumes(masks)
+        try image.rejectMaskedVolumes(masks)
         self.image = image
         let isAlone = identity.writer == .anybody
         self.image?.rights.isAlone = isAlone
@@ -389,11 +398,11 @@ extension LaunchPlan {
     }
 
     /// Adds a program that has an image of its own.
-    fileprivate mutating func add(
+    fileprivate mutating func addProgramWithImage(
         _ program: WorkloadProgram, _ prepared: ImagePreparation.PreparedImage
     ) throws(LaunchFailure) {
         var image = prepared.image
-        try image.rejectHiddenVolumes(masks)
+        try image.rejectMaskedVolumes(masks)
         // All programs share the workload's ID mapping.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
@@ -407,8 +416,8 @@ extension LaunchPlan {
     fileprivate mutating func addResolverFileMounts() {
         for name in ["resolv.conf", "hosts"] {
             // If the entry is a symlink, mount over the link itself, so that its target may change or be replaced.
-            let entry: String = MaskPlan.resolvingParents("/etc/" + name)
-            let target: String = MaskPlan.resolved(entry)
+            let entry: String = MaskPlan.resolvingParentSymlinks("/etc/" + name)
+            let target: String = MaskPlan.resolvingSymlinks(entry)
             for path in masks.hides(target) ? [entry, target] : [entry] {
                 masks.binds.append(MaskPlan.Bind("\(instanceDirectory)/\(name)", at: path, isReadOnly: true))
             }
@@ -416,7 +425,8 @@ extension LaunchPlan {
         if let notify {
             masks.binds.append(
                 MaskPlan.Bind(
-                    notify.relay, at: MaskPlan.resolvingParents(notify.workloadPath), isReadOnly: false))
+                    notify.relay, at: MaskPlan.resolvingParentSymlinks(notify.workloadPath), isReadOnly: false
+                ))
         }
     }
 }

@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   The launcher stays in its parent's namespaces and holds no key. It parses the arguments and config,
-//   starts the sidecar (`EarlyLaunch`) and, if none is running, the node. It plans the rest while the sidecar
-//   loads, forks the `NamespaceBuilder`, and supervises the workload (`Supervisor`). Finally it exits
+//   starts the sidecar (`EarlyLaunchResources`) and, if none is running, the node. It plans the rest while the sidecar
+//   loads, forks the `NamespaceBuilder`, and supervises the workload (`LaunchSupervisor`). Finally it exits
 //   with the workload's status (`LaunchShutdown`).
 //
 //   The launcher is single-threaded, because a multithreaded process cannot enter a user namespace. This also
@@ -19,8 +19,8 @@ package enum Launcher {
     package static func run() -> Never {
         Descriptors.ensureStandardStreams()
         let words = SystemText.arguments.dropFirst()
-        if words.first?.description == UserNamespaceIDs.subcommand {
-            UserNamespaceIDs.run(Array(words.dropFirst()))
+        if words.first?.description == InsideIDsCommand.subcommand {
+            InsideIDsCommand.run(Array(words.dropFirst()))
         }
         if words.first?.description == LimitSupportReport.subcommand { LimitSupportReport.run() }
         let inherited = InheritedDescriptors.captureAndCloseUnsafe()
@@ -45,7 +45,7 @@ package enum Launcher {
         case .withdraw: try ContainerHook.withdraw.run()
         case .launch, .dryRun, .printConfiguration: break
         }
-        if let input = try PersistentStandardInput.descriptor(for: "") {
+        if let input = try PersistentStandardInput.openStandardInput(forProgram: "") {
             dup2(input, STDIN_FILENO)
             close(input)
         }
@@ -53,7 +53,7 @@ package enum Launcher {
         // Open the exit notice before the launcher switches to the workload's user.
         let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: inherited.kept)
-        let configuration = try preparation.configuration()
+        let configuration = try preparation.loadConfiguration()
         if arguments.action == .printConfiguration {
             try ConfigurationCache.printAsYAML(configuration, programs: programs)
         }
@@ -67,15 +67,15 @@ package enum Launcher {
         // The cgroup is set up before the sidecar starts. Its limits don't apply to the sidecar.
         let limited = arguments.action == .launch ? WorkloadCgroups.make(configuration) : nil
         defer { limited?.remove() }
-        let supervisor: Supervisor
+        let supervisor: LaunchSupervisor
         do throws(LaunchFailure) {
-            var plan = try preparation.plan(configuration)
+            var plan = try preparation.makeLaunchPlan(configuration)
             plan.limited = limited
             plan.exitNotice = exitNotice
             guard let directory = preparation.earlyLaunch.directory,
                 let sidecar = preparation.earlyLaunch.sidecar
             else { printAndExit(plan.text) }
-            inherited.warn(to: plan)
+            inherited.warnAboutClosed(for: plan)
             supervisor = try makeSupervisor(plan, signals, directory, sidecar)
         } catch {
             preparation.earlyLaunch.cleanUpAfterFailure()
@@ -86,25 +86,25 @@ package enum Launcher {
 
     private static func makeSupervisor(
         _ planned: LaunchPlan, _ signals: InheritedSignals, _ directory: InstanceDirectory,
-        _ first: FirstSidecar
-    ) throws(LaunchFailure) -> Supervisor {
+        _ first: InitialSidecarProcess
+    ) throws(LaunchFailure) -> LaunchSupervisor {
         var plan = planned
         try directory.populate(plan)
         do throws(LaunchFailure) {
-            try plan.image?.changes.start()
+            try plan.image?.changes.createAndLockDirectories()
             for part in plan.parts { try part.image.changes.prepareForExtraProgram() }
             let log = try OutputLog.make(plan)
             plan.output = log?.writers ?? []
             plan.digest = plan.digest ?? plan.executable.certifiedDigests(cache: plan.paths.cache)
-            let sidecar = SidecarSupervision(
+            let sidecar = SidecarSupervisor(
                 plan: plan, first: first, log: plan.logsToStandardError ? nil : directory.log,
                 digest: plan.digest)
-            RootLimits.raise(for: plan)
+            RootResourceLimits.raise(for: plan)
             let handles = try LaunchHandles(plan, signals, directory, first, log)
-            return Supervisor(
+            return LaunchSupervisor(
                 handles, plan: plan, signals: signals, directory: directory, sidecar: sidecar, log: log)
         } catch {
-            plan.image?.changes.removeObsolete(in: first.userNamespace)
+            plan.image?.changes.removeObsoleteChanges(inUserNamespace: first.userNamespace)
             throw error
         }
     }
@@ -124,12 +124,12 @@ struct LaunchHandles {
     let initChannel: Int32
     /// Writing a byte to this pipe starts the workload.
     let startPipe: Int32
-    let notify: NotifyRelay?
+    let notify: SystemdNotifyRelay?
     let docker: DockerSocket?
 
     init(
         _ plan: LaunchPlan, _ inherited: InheritedSignals, _ directory: InstanceDirectory,
-        _ sidecar: FirstSidecar,
+        _ sidecar: InitialSidecarProcess,
         _ log: OutputLog?
     ) throws(LaunchFailure) {
         signals = try InheritedSignals.makeSignalDescriptor()
@@ -143,9 +143,9 @@ struct LaunchHandles {
             for descriptor in plan.handed + plan.output { close(descriptor) }
             return
         }
-        notify = try plan.notify.map { (notify) throws(LaunchFailure) in try NotifyRelay(notify) }
-        let (builderChannel, builderEnd) = try Packet.pair()
-        let (initChannel, initEnd) = try Packet.pair()
+        notify = try plan.notify.map { (notify) throws(LaunchFailure) in try SystemdNotifyRelay(notify) }
+        let (builderChannel, builderEnd) = try Packet.makeSocketPair()
+        let (initChannel, initEnd) = try Packet.makeSocketPair()
         var start: [Int32] = [-1, -1]
         try checked(pipe(&start), "pipe")
         try checked(Socket.set(.socketLevel(SO_PASSCRED), on: initChannel) ? 0 : -1, "SO_PASSCRED")

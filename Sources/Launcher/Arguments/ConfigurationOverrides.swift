@@ -56,9 +56,10 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     ///   - suffix: six random letters and digits, used to generate a name for an unnamed workload.
     ///   - trustDomain: the local trust domain, for names that include it.
     ///   - runs: false if the configuration is only printed, and so needs no command.
-    package func configuration(
-        over file: WorkloadConfiguration?, command: [String], suffix: String, trustDomain: String? = nil,
-        runs: Bool = true
+    package func mergedConfiguration(
+        over file: WorkloadConfiguration?, command: [String], nameSuffix suffix: String,
+        trustDomain: String? = nil,
+        requiresCommand runs: Bool = true
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
@@ -82,7 +83,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
                 configuration.image = file.withOnlyProgram(leader).image
                 configuration.user = leader.user
             }
-            try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
+            try parsedFlags(inNamespace: name.workload.namespace, command: command, trustDomain: trustDomain)
                 .apply(to: &configuration)
             (configuration.isBeside, configuration.metricsPort) = (isBeside, metricsPort)
             if isBeside {
@@ -92,7 +93,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
                 throw ConfigurationError(
                     "--metrics-port requires --beside", fix: "on a host, use mesh metrics --listen")
             }
-            try check(configuration)
+            try validate(configuration)
             made = configuration
         } catch {
             throw LaunchFailure(error)
@@ -154,8 +155,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     /// - Parameters:
     ///   - command: the arguments after `--`.
     ///   - trustDomain: the local trust domain, for names that include it.
-    package func flags(
-        in space: String, command: [String], trustDomain: String? = nil
+    package func parsedFlags(
+        inNamespace space: String, command: [String], trustDomain: String? = nil
     ) throws(ConfigurationError) -> LaunchFlags {
         var flags = LaunchFlags()
         flags.givesCommand = !command.isEmpty
@@ -167,7 +168,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return flags
     }
 
-    private func check(_ configuration: WorkloadConfiguration) throws(ConfigurationError) {
+    private func validate(_ configuration: WorkloadConfiguration) throws(ConfigurationError) {
         if let contradiction = configuration.contradictions().first { throw contradiction.error }
         guard configuration.isNamed || !configuration.hasState else {
             throw ConfigurationError(

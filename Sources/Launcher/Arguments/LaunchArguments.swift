@@ -74,27 +74,27 @@ package struct LaunchArguments: Equatable, Sendable {
             }
             set(&self)
         } else if name == "--config" {
-            configurationFile = try value(of: name, parts, &rest)
+            configurationFile = try takeOptionValue(of: name, parts, &rest)
         } else if name == "--metrics-port" {
-            let text: String = try value(of: name, parts, &rest)
+            let text: String = try takeOptionValue(of: name, parts, &rest)
             guard let port = UInt16(text), port > 0 else {
                 throw LaunchFailure("\(name): \"\(text)\" is not a port", fix: "use a number from 1 to 65535")
             }
             overrides.metricsPort = port
         } else if let key = ConfigurationKey.all.first(where: { $0.flag?.name == name }) {
-            let value = try value(of: name, parts, &rest)
+            let value = try takeOptionValue(of: name, parts, &rest)
             do throws(ConfigurationError) {
                 try overrides.setValue(value, of: key)
             } catch {
                 throw LaunchFailure("\(name): \(error.what)", fix: error.fix)
             }
         } else {
-            throw LaunchFailure("unknown option \(name)", fix: LaunchArguments.advice(on: name))
+            throw LaunchFailure("unknown option \(name)", fix: LaunchArguments.hint(forUnknownOption: name))
         }
     }
 
     /// Returns a hint for an unknown option. Users often type config file keys (`--calls`) or options of `docker run`.
-    private static func advice(on name: String) -> String {
+    private static func hint(forUnknownOption name: String) -> String {
         if name == "--version" {
             return "use --version alone, or --workload-version to set a workload's version"
         }
@@ -110,7 +110,7 @@ package struct LaunchArguments: Equatable, Sendable {
     }
 
     /// An option's value: the text after an equals sign, or else the next word.
-    private func value(
+    private func takeOptionValue(
         of name: String, _ parts: [Substring], _ rest: inout ArraySlice<String>
     ) throws(LaunchFailure) -> String {
         if parts.count == 2 { return String(parts[1]) }

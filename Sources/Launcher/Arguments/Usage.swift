@@ -17,9 +17,9 @@ package enum Usage {
             value overrides the file; a list is appended to it. Other keys have no option.
             Omit -- COMMAND to run the command in the config file.
 
-            \(lines(flags))
+            \(formatOptionTable(flags))
 
-            \(lines(options))
+            \(formatOptionTable(options))
 
             If MESH_JOIN_FILE names a file with a guest token, the launch joins that token's domain
             first (see docs/guides/containers.md).
@@ -30,7 +30,7 @@ package enum Usage {
             """
     }
 
-    private static func lines(_ rows: [(term: String, help: String)]) -> String {
+    private static func formatOptionTable(_ rows: [(term: String, help: String)]) -> String {
         rows.map { row in
             "  \(row.term)" + String(repeating: " ", count: max(1, 25 - row.term.count)) + row.help
         }.joined(separator: "\n")

@@ -14,7 +14,7 @@ import Workloads
 enum ConfigurationCache {
     /// Loads the config file. The compiler's errors, with file and line, go to standard error.
     static func load(
-        _ path: String, paths: MeshPaths, account: Account, programs: ExecutableLocator
+        _ path: String, paths: MeshPaths, account: UnixAccount, programs: ExecutableLocator
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         guard let content = FileBytes.read(path, limit: Limits.configurationBytesMaximum) else {
             throw LaunchFailure(
@@ -41,7 +41,7 @@ enum ConfigurationCache {
         _ path: String, programs: ExecutableLocator
     ) throws(LaunchFailure) -> ([UInt8], WorkloadConfiguration) {
         var output: [UInt8] = []
-        let words = [try programs.meshExecutable("mesh"), "config", "compile", path]
+        let words = [try programs.meshExecutablePath("mesh"), "config", "compile", path]
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
@@ -60,11 +60,13 @@ enum ConfigurationCache {
     }
 
     /// Stores a compiled config in the cache. Errors are ignored, because the next launch can compile it again.
-    private static func store(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: Account) {
+    private static func store(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: UnixAccount) {
         let directory = paths.cache + "/config"
         do throws(LaunchFailure) {
-            try Directories.createPrivate(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
-            try Directories.createPrivate(directory, owner: account.userID, setting: "MESH_CACHE_DIR")
+            try Directories.createPrivateDirectory(
+                paths.cache, owner: account.userID, overrideVariable: "MESH_CACHE_DIR")
+            try Directories.createPrivateDirectory(
+                directory, owner: account.userID, overrideVariable: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(path, with: bytes, isDurable: false, draft: draft))
             evictOldEntries(directory)
@@ -93,7 +95,7 @@ enum ConfigurationCache {
         try checked(write(file, bytes, bytes.count), "cannot write the configuration")
         lseek(file, 0, SEEK_SET)
         var output: [UInt8] = []
-        let words = [try programs.meshExecutable("mesh"), "config", "print"]
+        let words = [try programs.meshExecutablePath("mesh"), "config", "print"]
         let status = WaitStatus(raw: try Spawn.run(words, input: file, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure("`\(words.joined(separator: " "))` failed with \(status.text)", fix: "")

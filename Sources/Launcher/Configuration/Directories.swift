@@ -8,23 +8,23 @@ enum Directories {
     /// Returns the paths of mesh's directories for `account`.
     ///
     /// - Parameter overrides: variables that take precedence over the environment; an empty value hides the environment's.
-    static func paths(for account: Account, overrides: [String: String] = [:]) -> MeshPaths {
+    static func paths(for account: UnixAccount, overrides: [String: String] = [:]) -> MeshPaths {
         var paths = MeshPaths(
-            userID: account.userID, home: environment("HOME") ?? account.home,
-            environment: { overrides[$0] ?? environment($0) },
+            userID: account.userID, home: environmentVariable("HOME") ?? account.home,
+            environment: { overrides[$0] ?? environmentVariable($0) },
             isUsable: { Directory.isPrivate($0, owner: account.userID) })
         if SystemNode.isSelected(paths) { paths.domain = MeshPaths.systemDomain }
         return paths
     }
 
-    static func environment(_ name: String) -> String? {
+    static func environmentVariable(_ name: String) -> String? {
         guard let value = getenv(name), value.pointee != 0 else { return nil }
         return String(cString: value)
     }
 
     /// Creates a directory and its parents if they are missing. Throws if other users can write to the directory.
-    static func createPrivate(
-        _ path: String, owner: uid_t, mode: mode_t = 0o700, setting variable: String
+    static func createPrivateDirectory(
+        _ path: String, owner: uid_t, mode: mode_t = 0o700, overrideVariable variable: String
     ) throws(LaunchFailure) {
         do {
             // Set the mode regardless of the umask, because other users may need to traverse the directory.

@@ -24,8 +24,10 @@ enum ExecutableDigest {
         guard let digest = hash(file.descriptor) else { return nil }
         guard time(nil) - max(stamp.modified[0], stamp.changed[0]) >= settled else { return digest }
         do throws(LaunchFailure) {
-            try Directories.createPrivate(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
-            try Directories.createPrivate(directory, owner: geteuid(), setting: "MESH_CACHE_DIR")
+            try Directories.createPrivateDirectory(
+                cache, owner: geteuid(), overrideVariable: "MESH_CACHE_DIR")
+            try Directories.createPrivateDirectory(
+                directory, owner: geteuid(), overrideVariable: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))
         } catch {

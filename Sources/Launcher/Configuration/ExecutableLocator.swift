@@ -17,7 +17,7 @@ struct ExecutableLocator: Equatable, Sendable {
     }
 
     /// Returns the path of one of mesh's executables, looking next to the launcher first and then on the PATH.
-    func meshExecutable(_ name: String) throws(LaunchFailure) -> String {
+    func meshExecutablePath(_ name: String) throws(LaunchFailure) -> String {
         let near = directory + "/" + name
         if access(near, X_OK) == 0 { return near }
         if case .found(let path) = ExecutableLocator.search(SystemText(name)) { return path.description }

@@ -15,12 +15,14 @@ enum PublishedSockets {
         else { return [] }
         var sockets: [Int32] = []
         for publication in configuration.publish where !publication.isForwarded {
-            sockets.append(try open(publication, isBeside: configuration.isBeside))
+            sockets.append(try openSocket(publication, isBeside: configuration.isBeside))
         }
         return sockets
     }
 
-    private static func open(_ publication: PortPublication, isBeside: Bool) throws(LaunchFailure) -> Int32 {
+    private static func openSocket(_ publication: PortPublication, isBeside: Bool) throws(LaunchFailure)
+        -> Int32
+    {
         let socket = bind(publication)
         guard socket < 0 else { return socket }
         let code = errno

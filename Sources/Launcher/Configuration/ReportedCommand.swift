@@ -14,7 +14,7 @@ extension Limits {
 enum ReportedCommand {
     /// Returns `words` unchanged if they are valid text and total at most `Limits.toldCommandBytesMaximum` bytes. Otherwise
     /// returns a prefix plus a word with the hash of all arguments, so that different commands are reported differently.
-    static func of(_ words: [SystemText]) -> [String] {
+    static func abbreviate(_ words: [SystemText]) -> [String] {
         let size = words.reduce(0) { $0 + $1.bytes.count + 1 }
         let texts = words.compactMap(\.text)
         if size <= Limits.toldCommandBytesMaximum, texts.count == words.count { return texts }

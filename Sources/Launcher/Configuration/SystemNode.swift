@@ -1,7 +1,7 @@
 // The system-wide node that serves all users of this host, if root runs `mesh-system.service`.
 //
 // A user's launches find it through a symlink that replaces the user's own node directory, as do workloads that root starts for
-// other users (`SystemLaunch`). All other directories stay where they are.
+// other users (`LaunchAsUser`). All other directories stay where they are.
 
 import Glibc
 import SystemIO
@@ -16,10 +16,10 @@ enum SystemNode {
     /// Points a non-root user's launches at the system-wide node, or back at the user's own node if there is none.
     ///
     /// - Returns: the paths to use from now on.
-    static func selectNode(_ own: MeshPaths, _ account: Account) throws(LaunchFailure) -> MeshPaths {
+    static func selectNode(_ own: MeshPaths, _ account: UnixAccount) throws(LaunchFailure) -> MeshPaths {
         // Explicitly configured directories form a separate mesh installation, which doesn't use the system-wide node.
-        guard account.userID != 0, Directories.environment("MESH_RUNTIME_DIR") == nil,
-            Directories.environment("MESH_STATE_DIR") == nil
+        guard account.userID != 0, Directories.environmentVariable("MESH_RUNTIME_DIR") == nil,
+            Directories.environmentVariable("MESH_STATE_DIR") == nil
         else { return own }
         let directory = own.nodeDirectory
         var status = stat()
@@ -28,11 +28,11 @@ enum SystemNode {
         if isEnabled {
             if !isLink {
                 // Keep the user's own node if it is running, because running workloads have identities from the user's own domain.
-                if isThere, NodeStart.listenerPID(own.topicsSocket) != nil { return own }
+                if isThere, NodeStarter.listenerPID(own.topicsSocket) != nil { return own }
                 _ = try? removeTree(directory)
                 symlink(MeshPaths.systemNodeDirectory, directory)
             }
-            try waitForAnswer(own)
+            try waitUntilListening(own)
         } else if isLink {
             unlink(directory)
         }
@@ -49,9 +49,9 @@ enum SystemNode {
             && directory.st_mode & S_IFMT == S_IFDIR
     }
 
-    private static func waitForAnswer(_ paths: MeshPaths) throws(LaunchFailure) {
+    private static func waitUntilListening(_ paths: MeshPaths) throws(LaunchFailure) {
         for _ in 0..<timeoutMilliseconds / 10 {
-            if NodeStart.listenerPID(paths.topicsSocket) != nil { return }
+            if NodeStarter.listenerPID(paths.topicsSocket) != nil { return }
             usleep(10_000)
         }
         throw LaunchFailure(

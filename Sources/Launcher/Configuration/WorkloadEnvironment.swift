@@ -10,7 +10,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
     /// Sets and removes the variables that must differ for the workload.
     ///
     /// - Parameter notifySocket: the socket for notifying the service manager, if there is one.
-    package mutating func prepare(hasState: Bool, notifySocket: String?) {
+    package mutating func applySandboxOverrides(hasState: Bool, notifySocket: String?) {
         if hasState { set("MESH_STATE_URL", "redis://state.mesh:6379") }
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
         // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload can't reach.

@@ -32,13 +32,13 @@ struct DevicePlan {
             guard case .path(let path) = volume.source, HostDevice.isHardwareDevicePath(path) else {
                 continue
             }
-            recordGroups(of: try DevicePlan.find(path).path)
+            recordGroups(of: try DevicePlan.resolveDevicePath(path).path)
         }
-        if !names.isEmpty { try add(described: names, programs) }
+        if !names.isEmpty { try addCDIDevices(named: names, programs) }
     }
 
     /// Adds the variables from the CDI (Container Device Interface) files. They override the image's, but not the workload's `own`.
-    func addVariables(_ variables: inout WorkloadEnvironment, under own: [String]) {
+    func addVariables(_ variables: inout WorkloadEnvironment, unlessSetIn own: [String]) {
         for variable in edits.environment {
             let name = variable.prefix { $0 != "=" } + "="
             if !own.contains(where: { $0.hasPrefix(name) }) { variables.set(SystemText(variable)) }
@@ -54,11 +54,12 @@ struct DevicePlan {
         variables.set(SystemText(Array("LD_LIBRARY_PATH=".utf8) + path))
     }
 
-    private mutating func add(described names: [String], _ programs: ExecutableLocator) throws(LaunchFailure)
+    private mutating func addCDIDevices(named names: [String], _ programs: ExecutableLocator)
+        throws(LaunchFailure)
     {
         var output: [UInt8] = []
         _ = try Spawn.run(
-            [try programs.meshExecutable("mesh"), CDIContainerEdits.subcommand] + names, output: &output)
+            [try programs.meshExecutablePath("mesh"), CDIContainerEdits.subcommand] + names, output: &output)
         guard let edits = CDIContainerEdits(canonical: output) else {
             throw LaunchFailure("cannot read the CDI files", fix: "install all mesh executables together")
         }
@@ -74,12 +75,12 @@ struct DevicePlan {
                         + "the CDI file for \(names.joined(separator: ", ")) lists it",
                     fix: "regenerate the CDI file after each driver update")
             }
-            add(path, at: mount.target, isReadOnly: !edits.writableMounts.contains(mount))
+            addMount(path, at: mount.target, isReadOnly: !edits.writableMounts.contains(mount))
         }
     }
 
     private mutating func add(node: CDIContainerEdits.Mount) throws(LaunchFailure) {
-        let (path, kind) = try DevicePlan.find(node.source)
+        let (path, kind) = try DevicePlan.resolveDevicePath(node.source)
         guard kind == .directory || DevicePlan.group(ofDevice: path) != nil else {
             throw LaunchFailure("\(node.source) is not a device", fix: "mount it as a volume instead")
         }
@@ -93,10 +94,10 @@ struct DevicePlan {
                     ?? "add a udev rule that assigns the device to one of your groups")
         }
         recordGroups(of: path)
-        add(path, at: node.target, isReadOnly: false)
+        addMount(path, at: node.target, isReadOnly: false)
     }
 
-    private mutating func add(_ path: String, at target: String, isReadOnly: Bool) {
+    private mutating func addMount(_ path: String, at target: String, isReadOnly: Bool) {
         volumes.removeAll { $0.target == target }
         volumes.append(MountedVolume(source: .host(path), target: target, isReadOnly: isReadOnly))
     }
@@ -126,7 +127,9 @@ struct DevicePlan {
             ? status.st_gid : nil
     }
 
-    private static func find(_ path: String) throws(LaunchFailure) -> (path: String, kind: MaskPlan.Kind) {
+    private static func resolveDevicePath(_ path: String) throws(LaunchFailure) -> (
+        path: String, kind: MaskPlan.PathKind
+    ) {
         guard let found = MaskPlan.realPathAndKind(path) else {
             throw LaunchFailure(
                 "the device \(path) does not exist", fix: "attach it, or remove it from the config")

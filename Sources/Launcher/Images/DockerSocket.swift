@@ -27,7 +27,7 @@ struct DockerSocket {
         try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [
-                try ExecutableLocator.forCurrentExecutable().meshExecutable("mesh"),
+                try ExecutableLocator.forCurrentExecutable().meshExecutablePath("mesh"),
                 DockerAPINames.serverSubcommand,
                 plan.configuration.workload.namespace, plan.instanceDirectory,
             ], descriptors: [.copy(listener, to: 0), .null(1), .null(2)])
@@ -46,7 +46,7 @@ struct DockerSocket {
 
     mutating func startServer() {
         server = start.spawn()
-        if server == nil { dropClients() }
+        if server == nil { closePendingConnections() }
     }
 
     /// Handles the exit of `child`, and returns whether it was the API server.
@@ -54,7 +54,7 @@ struct DockerSocket {
         guard child == server else { return false }
         stopServer()
         server = nil
-        if status != 0 { dropClients() }
+        if status != 0 { closePendingConnections() }
         return true
     }
 
@@ -62,7 +62,7 @@ struct DockerSocket {
     func stopServer() { if let server { kill(-server, SIGTERM) } }
 
     /// Closes all pending connections, so that a failing server is restarted only for a new client rather than in a loop.
-    private func dropClients() {
+    private func closePendingConnections() {
         while let (connection, _) = Socket.accept(from: listener) { close(connection) }
     }
 }

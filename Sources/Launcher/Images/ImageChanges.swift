@@ -36,7 +36,7 @@ struct ImageChanges {
     /// The path relative to the images directory, for the overlay's options.
     var relativePath: String { String(directory.dropFirst(images.count + 1)) }
 
-    func volume(at target: String) -> String {
+    func volumePath(at target: String) -> String {
         MeshPaths.imageVolumeDirectory(for: target, inChangesDirectory: directory)
     }
 
@@ -65,7 +65,7 @@ struct ImageChanges {
     ) throws(LaunchFailure) {
         self.init(of: program, beside: first)
         try createDirectory()
-        guard try lock() else {
+        guard try tryLock() else {
             throw LaunchFailure(
                 "\(directory) is in use by another instance of this workload",
                 fix: "try again after it has exited")
@@ -81,7 +81,7 @@ struct ImageChanges {
     }
 
     /// Creates and locks the directories of a plain launch. Does nothing for a managed workload, whose directories already exist.
-    func start() throws(LaunchFailure) {
+    func createAndLockDirectories() throws(LaunchFailure) {
         guard !isKept else { return }
         // Lock the parent until the new directory is locked, so that another launcher's cleanup doesn't delete it as abandoned.
         try ImageChanges.makeDirectories(images, ["changes", "run"])
@@ -89,7 +89,7 @@ struct ImageChanges {
         defer { if gate >= 0 { close(gate) } }
         flock(gate, LOCK_EX)
         try createDirectory()
-        guard try lock() else {
+        guard try tryLock() else {
             throw LaunchFailure(
                 "\(directory) is in use by another instance of this workload",
                 fix: "try again after it has exited")
@@ -101,7 +101,7 @@ struct ImageChanges {
     ///
     /// - Parameter base: identifies the image and volumes. Changes made over a different base are discarded.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
-        var number = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
+        var number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
             self.init(
                 directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
@@ -109,7 +109,7 @@ struct ImageChanges {
             try createDirectory()
             let gate: Int32 = try waitForTransfers()
             defer { close(gate) }
-            if try lock() { break }
+            if try tryLock() { break }
             number += 1
         }
         try prepareOverlay(over: base)
@@ -117,13 +117,14 @@ struct ImageChanges {
 
     /// Opens the changes of a stopped instance for `mesh cp`. Throws instead of discarding them if `base` has changed.
     init(stopped workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
-        let number: Int = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
+        let number: Int =
+            Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         self.init(
             directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
             images: paths.imagesDirectory)
         try createDirectory()
         _ = try waitForTransfers()
-        guard try lock() else {
+        guard try tryLock() else {
             throw LaunchFailure("\(workload) is starting or stopping", fix: "try again")
         }
         guard FileBytes.readText(directory + "/base") ?? base == base else {
@@ -158,11 +159,11 @@ struct ImageChanges {
         var path = top
         for part in parts {
             path += "/\(part)"
-            try Directories.createPrivate(path, owner: geteuid(), setting: "MESH_STATE_DIR")
+            try Directories.createPrivateDirectory(path, owner: geteuid(), overrideVariable: "MESH_STATE_DIR")
         }
     }
 
-    private func lock() throws(LaunchFailure) -> Bool {
+    private func tryLock() throws(LaunchFailure) -> Bool {
         let path = directory + "/lock"
         let file = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "cannot create \(path)")
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
@@ -179,12 +180,12 @@ struct ImageChanges {
     private func prepareOverlay(over base: String) throws(LaunchFailure) {
         let known = FileBytes.readText(directory + "/base")
         if known != base {
-            // Only rename the old directories; `removeObsolete` deletes them, because this process may lack permission for their files.
+            // Only rename the old directories; `removeObsoleteChanges` deletes them, because this process may lack permission for their files.
             for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "cannot rename \(part) for removal")
             }
-            try record(base, in: directory + "/base")
+            try writeBaseID(base, in: directory + "/base")
         }
         for (part, mode): (String, mode_t) in [
             (upper, 0o755), (work, 0o700), (directory + "/volumes", 0o700),
@@ -201,7 +202,7 @@ struct ImageChanges {
 
     /// Writes `base` to `file`, durably for persistent changes: if a power failure lost it, the next start would discard the
     /// program's writes.
-    private func record(_ base: String, in file: String) throws(LaunchFailure) {
+    private func writeBaseID(_ base: String, in file: String) throws(LaunchFailure) {
         try checked(FileBytes.replace(file, with: Array(base.utf8), isDurable: isKept))
     }
 
@@ -215,7 +216,7 @@ struct ImageChanges {
                 rename(scratch, "\(scratch).gone-\(getpid())"), "cannot rename \(scratch) for removal")
         }
         if let base {
-            try record(base, in: scratch + "-base")
+            try writeBaseID(base, in: scratch + "-base")
         } else {
             unlink(scratch + "-base")
         }
@@ -226,7 +227,7 @@ struct ImageChanges {
     /// Deletes obsolete changes, both of this launch and of launches that were killed.
     ///
     /// - Parameter namespace: a descriptor of the workload's outer user namespace, or nil if it hasn't been created.
-    func removeObsolete(in namespace: Int32?) {
+    func removeObsoleteChanges(inUserNamespace namespace: Int32?) {
         var over = isKept ? [] : [directory]
         if isKept {
             let programs = FileBytes.entryNames(inDirectory: directory + "/programs").map {

@@ -30,10 +30,10 @@ struct ImageMounts {
 
     private static let devices = ["null", "zero", "full", "random", "urandom", "tty"]
 
-    func apply() throws(LaunchFailure) {
+    func buildRootFileSystem() throws(LaunchFailure) {
         umask(0o022)
         let root = try mountOverlay()
-        var held = try cloneNameFiles()
+        var held = try cloneHostsAndResolverFiles()
         var volumes = try cloneManagedVolumes(root)
         let devices = try ImageMounts.devices.map { (name) throws(LaunchFailure) in
             try cloneMount("/dev/\(name)", at: name)
@@ -41,13 +41,13 @@ struct ImageMounts {
         let processes = try cloneMount("/proc", at: "/proc", isRecursive: true)
         let system = mounts.hasOwnDevices ? try cloneMount("/sys", at: "/sys") : nil
         for socket in image.sockets {
-            held.append(try cloneHostMount(MaskPlan.resolved(socket), at: socket, access: .writable))
+            held.append(try cloneHostMount(MaskPlan.resolvingSymlinks(socket), at: socket, access: .writable))
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
             // Don't resolve symlinks in a nested volume's path, because a workload could have created them.
-            let real: String = volume.isNested ? path : MaskPlan.resolved(path)
-            try ImagePlan.rejectVolume(hidden: real, plan.masks)
+            let real: String = volume.isNested ? path : MaskPlan.resolvingSymlinks(path)
+            try ImagePlan.rejectIfMasked(path: real, plan.masks)
             volumes[volume.target] = try cloneHostMount(
                 real, at: volume.target,
                 access: volume.isReadOnly ? .readOnly : volume.followsHost ? .following : .writable)
@@ -55,19 +55,19 @@ struct ImageMounts {
         try checked(fchdir(root), "cannot enter the image's file system")
         close(root)
         try checked(mesh_change_root(), "cannot pivot_root into the image", fix: containerAdvice)
-        for tree in [processes, system].compactMap({ $0 }) { try attach(tree) }
+        for tree in [processes, system].compactMap({ $0 }) { try attachMount(tree) }
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
-        for tree in held { try attach(tree) }
+        for tree in held { try attachMount(tree) }
         // Images expect the container engine to create /etc/mtab. An existing file is left unchanged.
         symlink("/proc/mounts", "/etc/mtab")
         // Volumes are sorted so that nested mount points come after their parents.
         for volume in image.volumes {
-            if let tree = volumes[volume.target] { try attach(tree) } else { try mountTmpfs(volume) }
+            if let tree = volumes[volume.target] { try attachMount(tree) } else { try mountTmpfs(volume) }
         }
-        for link in image.devices.edits.links { try makeLink(link) }
+        for link in image.devices.edits.links { try createDeviceSymlink(link) }
         try makeDirectory(image.program.directory)
-        if image.isReadOnly { try makeReadOnly() }
+        if image.isReadOnly { try makeRootReadOnly() }
     }
 
     /// Gives the workload its own UTS, IPC and (if possible) cgroup namespaces, and sets its hostname.
@@ -136,12 +136,12 @@ struct ImageMounts {
             source, at: target, isReadOnly: access == .readOnly || isProtected, isRecursive: true,
             followsLinks: false, followsHost: access == .following && !isProtected)
         if plan.masks.containsProtectedPaths(source) {
-            held.masked = try mounts.prepareTree(of: source, access: access)
+            held.masked = try mounts.prepareMaskedTree(of: source, access: access)
         }
         return held
     }
 
-    private func cloneNameFiles() throws(LaunchFailure) -> [DetachedMount] {
+    private func cloneHostsAndResolverFiles() throws(LaunchFailure) -> [DetachedMount] {
         var held: [DetachedMount] = []
         for (name, target) in [
             ("resolv.conf", "/etc/resolv.conf"), ("hosts", "/etc/hosts"),
@@ -158,7 +158,9 @@ struct ImageMounts {
             if volume.isScratch { try VolumeSeeding.createWorldWritable(directory) }
             // Don't populate a volume that lies inside a workload-writable directory, because a symlink there could redirect the
             // image's files anywhere.
-            if !volume.isNested { try VolumeSeeding.fill(directory, from: root, at: volume.target) }
+            if !volume.isNested {
+                try VolumeSeeding.populateVolume(directory, fromImageRoot: root, at: volume.target)
+            }
             let volumeHeld = try cloneMount(
                 directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
             // Set nodev, as for images, because a volume that root has restored or populated manually may contain device nodes.
@@ -170,7 +172,7 @@ struct ImageMounts {
 
     // MARK: After pivot_root
 
-    private func attach(_ held: DetachedMount) throws(LaunchFailure) {
+    private func attachMount(_ held: DetachedMount) throws(LaunchFailure) {
         let isDirectory = MountSetup.isDirectory(held.tree)
         var target = held.target
         if isDirectory {
@@ -184,12 +186,16 @@ struct ImageMounts {
                 ? "a volume cannot put \(isDirectory ? "a directory over a file" : "a file over a directory")"
                 : ""
         }
-        if let masked = held.masked { try masked.start(at: held.tree) } else { close(held.tree) }
+        if let masked = held.masked {
+            try masked.attachInitialMounts(at: held.tree)
+        } else {
+            close(held.tree)
+        }
     }
 
     /// Creates a device's symlink, replacing an existing link, which may point to an old driver. Mounted devices and libraries
     /// aren't replaced.
-    private func makeLink(_ link: CDIContainerEdits.Mount) throws(LaunchFailure) {
+    private func createDeviceSymlink(_ link: CDIContainerEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // Don't create links inside volumes, because their files belong to the host.
         guard !image.volumes.contains(where: { MaskPlan.containsPath($0.target, link.target) }) else {
@@ -221,12 +227,12 @@ struct ImageMounts {
     }
 
     private func mountDevices(_ devices: [DetachedMount]) throws(LaunchFailure) {
-        func mounted(_ result: Int32, _ what: String) throws(LaunchFailure) {
+        func checkMountResult(_ result: Int32, _ what: String) throws(LaunchFailure) {
             try checked(result, "cannot mount \(what) in the image")
         }
         try makeDirectory("/dev")
         let flags = MountFlag.noSetUserID
-        try mounted(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
+        try checkMountResult(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
         for device in devices {
             let path = "/dev/" + device.target
             let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666), "cannot create \(path)")
@@ -239,9 +245,9 @@ struct ImageMounts {
         // GID 5 is the tty group in every distribution. Retry without it, because a single-ID user namespace doesn't map it.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
         if mount("devpts", "/dev/pts", "devpts", still, terminals + ",gid=5") < 0 {
-            try mounted(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")
+            try checkMountResult(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")
         }
-        try mounted(
+        try checkMountResult(
             mount("shm", "/dev/shm", "tmpfs", still | MountFlag.noDevices, "mode=1777"), "/dev/shm")
         _ = mount("mqueue", "/dev/mqueue", "mqueue", still | MountFlag.noDevices, nil)
         for (link, target) in [
@@ -256,7 +262,7 @@ struct ImageMounts {
         try MountSetup.mountTmpfs(at: volume.target, bytes: size, isReadOnly: volume.isReadOnly)
     }
 
-    private func makeReadOnly() throws(LaunchFailure) {
+    private func makeRootReadOnly() throws(LaunchFailure) {
         let root = try checked(
             open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC),
             "cannot open the image's root directory")

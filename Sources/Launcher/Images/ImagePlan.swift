@@ -27,17 +27,17 @@ struct ImagePlan {
 
     func environment(hasState: Bool) -> [SystemText] {
         var variables = WorkloadEnvironment(program.environment.map { SystemText($0) })
-        devices.addVariables(&variables, under: ownVariables)
+        devices.addVariables(&variables, unlessSetIn: ownVariables)
         devices.addLibraries(to: &variables)
-        variables.prepare(hasState: hasState, notifySocket: nil)
+        variables.applySandboxOverrides(hasState: hasState, notifySocket: nil)
         return variables.variables
     }
 
-    func rejectHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
-        for case .host(let path) in volumes.map(\.source) { try ImagePlan.rejectVolume(hidden: path, masks) }
+    func rejectMaskedVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
+        for case .host(let path) in volumes.map(\.source) { try ImagePlan.rejectIfMasked(path: path, masks) }
     }
 
-    static func rejectVolume(hidden path: String, _ masks: MaskPlan) throws(LaunchFailure) {
+    static func rejectIfMasked(path: String, _ masks: MaskPlan) throws(LaunchFailure) {
         guard masks.hides(path), !masks.binds.contains(where: { $0.target == path }) else { return }
         throw LaunchFailure(
             "cannot mount \(path) as a volume: it would bypass the sidecar or expose mesh's files",

@@ -9,7 +9,7 @@ import Workloads
 struct ImagePreparation {
     @Boxed var configuration: WorkloadConfiguration
     let paths: MeshPaths
-    let account: Account
+    let account: UnixAccount
     let programs: ExecutableLocator
     let instance: InstanceID
     let hostName: String
@@ -28,7 +28,7 @@ struct ImagePreparation {
     struct PreparedImage {
         @Boxed private(set) var image: ImagePlan
         let identity: IDMappingPlan
-        let executable: ExecutableImage
+        let executable: OpenExecutable
         let command: [SystemText]
     }
 
@@ -40,13 +40,14 @@ struct ImagePreparation {
         let (stored, lock) = try findOrPullImage()
         let devices = try DevicePlan(settings, programs: programs)
         let changes = try openChanges(stored)
-        let declared = try declaredVolumes(beside: part?.first ?? changes)
+        let declared = try configuredVolumeMounts(sharing: part?.first ?? changes)
         let volumes =
             declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
         let own = try stored.volumes.compactMap { try? ConfigurationGrammar.parseMountTarget($0) }
             .filter { target in !volumes.contains { $0.target == target } }
             .map { (target) throws(LaunchFailure) in
-                MountedVolume(source: try imageVolume(at: target, changes), target: target, isReadOnly: false)
+                MountedVolume(
+                    source: try imageVolumeSource(at: target, changes), target: target, isReadOnly: false)
             }
         // Sort by path length, so that a nested volume is mounted after its parent.
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
@@ -56,7 +57,7 @@ struct ImagePreparation {
         let user = try resolveUser(stored, tree)
         let program = ImageStartParameters(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
-            terminal: Directories.environment("TERM"))
+            terminal: Directories.environmentVariable("TERM"))
         // Preserve the user-supplied arguments byte for byte.
         let command = program.words.dropLast(given.count).map { SystemText($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
@@ -78,7 +79,7 @@ struct ImagePreparation {
                 isReadOnly: settings.isReadOnly, changes: changes, volumes: all,
                 sockets: configuration.sockets, devices: devices, ownVariables: settings.environment,
                 lock: lock, transfer: transfer),
-            identity: identity, executable: try executable(word, program, in: tree),
+            identity: identity, executable: try findExecutable(word, program, in: tree),
             command: command.isEmpty ? [word] : command)
     }
 
@@ -89,7 +90,7 @@ struct ImagePreparation {
         do throws(ConfigurationError) { name = try ImageName(parsing: configuration.image.name) } catch {
             throw LaunchFailure(error)
         }
-        let ordered = Directories.environment(MeshPaths.orderedImageName).flatMap {
+        let ordered = Directories.environmentVariable(MeshPaths.orderedImageName).flatMap {
             ImageDigests(parsing: $0)[name]
         }
         if let found = lockedImage(name, ordered: ordered) ?? (isDry ? lockedImage(name) : nil) {
@@ -111,7 +112,7 @@ struct ImagePreparation {
         guard let ordered, let other = lockedImage(name) else {
             throw LaunchFailure("cannot pull the image \(name.shortName)", fix: "see the error above")
         }
-        guard Directories.environment(MeshPaths.exactImageName) == nil else {
+        guard Directories.environmentVariable(MeshPaths.exactImageName) == nil else {
             throw LaunchFailure(
                 "no host provides \(name.shortName) (\(ordered)), and the local image with that name differs",
                 fix: "bring back a host that has the image, or run mesh apply here to use the local image")
@@ -147,7 +148,7 @@ struct ImagePreparation {
             }
         }
         var output: [UInt8] = []
-        let words = [try programs.meshExecutable("mesh"), "image", "pull", name.shortName]
+        let words = [try programs.meshExecutablePath("mesh"), "image", "pull", name.shortName]
         return WaitStatus(raw: try Spawn.run(words, output: &output))
     }
 
@@ -177,7 +178,8 @@ struct ImagePreparation {
             return part.map { ImageChanges(of: $0.name, beside: $0.first) }
                 ?? ImageChanges(of: instance, in: paths)
         }
-        let generation: [String] = [Directories.environment(MeshPaths.filesGenerationName)].compactMap { $0 }
+        let generation: [String] = [Directories.environmentVariable(MeshPaths.filesGenerationName)].compactMap
+        { $0 }
         let base: String = ([stored.digest] + configuration.image.volumes.map(\.spelling) + generation)
             .joined(separator: "\n")
         if transfer != nil { return try ImageChanges(stopped: configuration.workload, over: base, in: paths) }
@@ -196,19 +198,19 @@ struct ImagePreparation {
             }
         do throws(ConfigurationError) {
             return try ImageUser(
-                text, passwd: tree.content("/etc/passwd"), group: tree.content("/etc/group"))
+                text, passwd: tree.readFile("/etc/passwd"), group: tree.readFile("/etc/group"))
         } catch { throw LaunchFailure(error) }
     }
 
-    private func executable(
+    private func findExecutable(
         _ word: SystemText, _ program: ImageStartParameters, in tree: ImageTree
-    ) throws(LaunchFailure) -> ExecutableImage {
+    ) throws(LaunchFailure) -> OpenExecutable {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
-        guard transfer == nil else { return ExecutableImage(path: word, file: nil, interpreter: nil) }
-        switch tree.search(word.description, path: path, directory: program.directory) {
+        guard transfer == nil else { return OpenExecutable(path: word, file: nil, interpreter: nil) }
+        switch tree.findCommand(word.description, searchPath: path, workingDirectory: program.directory) {
         case .found(let found): return found
-        case .hidden: return ExecutableImage(path: word, file: nil, interpreter: nil)
+        case .hidden: return OpenExecutable(path: word, file: nil, interpreter: nil)
         case .notExecutable(let path):
             throw LaunchFailure(
                 "\(path) is not executable in the image \(image)",
@@ -227,7 +229,9 @@ struct ImagePreparation {
     /// Returns the mounts for the volumes in the configuration.
     ///
     /// - Parameter changes: the first program's changes, which hold the directories that all programs share.
-    private func declaredVolumes(beside changes: ImageChanges) throws(LaunchFailure) -> [MountedVolume] {
+    private func configuredVolumeMounts(sharing changes: ImageChanges) throws(LaunchFailure)
+        -> [MountedVolume]
+    {
         var mounted: [MountedVolume] = []
         for volume in configuration.image.volumes {
             let source: MountedVolume.Source
@@ -239,13 +243,17 @@ struct ImagePreparation {
                 source =
                     volume.sharing.isEmpty
                     ? .memory(size)
-                    : .kept(SharedMemory.directoryPath(volume.sharing, in: paths.instanceDirectory(instance)))
+                    : .kept(
+                        SharedMemoryDirectory.directoryPath(
+                            volume.sharing, in: paths.instanceDirectory(instance)))
             case .path(let path):
-                if let mount = redirection(at: volume.target), mount.path != nil {
+                if let mount = runnerMountOverride(at: volume.target), mount.path != nil {
                     source =
-                        if let files = mount.files { try projectFiles(files) } else { try bindSource(mount) }
+                        if let files = mount.files { try projectDirectorySource(files) } else {
+                            try bindSource(mount)
+                        }
                 } else {
-                    source = .host(try hostPath(path))
+                    source = .host(try resolveOrCreateHostPath(path))
                 }
             case .named(let name): source = try namedVolumeSource(name)
             }
@@ -253,7 +261,7 @@ struct ImagePreparation {
                 MountedVolume(
                     source: source, target: volume.target, isReadOnly: volume.isReadOnly,
                     isScratch: volume.scratch != nil,
-                    isNested: redirection(at: volume.target)?.subpath.isEmpty == false,
+                    isNested: runnerMountOverride(at: volume.target)?.subpath.isEmpty == false,
                     followsHost: volume.followsHost))
         }
         return mounted
@@ -263,43 +271,46 @@ struct ImagePreparation {
         let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
         if !isDry {
             for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
-                try Directories.createPrivate(parent, owner: account.userID, setting: "MESH_STATE_DIR")
+                try Directories.createPrivateDirectory(
+                    parent, owner: account.userID, overrideVariable: "MESH_STATE_DIR")
                 // Make the directory private even if it already existed, because volumes may contain set-user-ID programs from images.
                 chmod(parent, 0o700)
             }
         }
         // Treat a symlinked volume as a host directory, so that masks apply: its target may contain mesh's own directories.
-        return Directories.isLink(directory) ? .host(try hostPath(directory)) : .kept(directory)
+        return Directories.isLink(directory)
+            ? .host(try resolveOrCreateHostPath(directory)) : .kept(directory)
     }
 
     /// Returns the mount that the runner substitutes for the bind mount or image-declared volume at `target`, if any.
-    private func redirection(at target: String) -> Mount? {
-        Directories.environment([Mount].variableName).flatMap([Mount].init(variable:))?.first {
+    private func runnerMountOverride(at target: String) -> Mount? {
+        Directories.environmentVariable([Mount].variableName).flatMap([Mount].init(variable:))?.first {
             $0.program == part?.name ?? "" && $0.target == target
         }
     }
 
-    private func imageVolume(at target: String, _ changes: ImageChanges) throws(LaunchFailure)
+    private func imageVolumeSource(at target: String, _ changes: ImageChanges) throws(LaunchFailure)
         -> MountedVolume.Source
     {
-        guard let mount = redirection(at: target), mount.source == .image else {
-            return .kept(changes.volume(at: target))
+        guard let mount = runnerMountOverride(at: target), mount.source == .image else {
+            return .kept(changes.volumePath(at: target))
         }
         // Leave a symlink to the named volume, so that a later version of the workload finds the data even if it uses the image
         // volume's default location.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
-                changes.volume(at: target))
+                changes.volumePath(at: target))
         }
         return try namedVolumeSource(mount.volume)
     }
 
     /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
     /// other hosts.
-    private func projectFiles(_ files: ArchivedProjectDirectory) throws(LaunchFailure) -> MountedVolume.Source
+    private func projectDirectorySource(_ files: ArchivedProjectDirectory) throws(LaunchFailure)
+        -> MountedVolume.Source
     {
-        guard files.path.isEmpty else { return .host(try hostPath(files.path)) }
+        guard files.path.isEmpty else { return .host(try resolveOrCreateHostPath(files.path)) }
         guard Directories.exists(paths.unpackedProjectDirectory(files.digest)) else {
             throw LaunchFailure(
                 "the files of ./\(files.relativePath) have not been transferred to this host",
@@ -310,25 +321,27 @@ struct ImagePreparation {
 
     private func bindSource(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
         if let outer = mount.confiningDirectory {
-            return .host(try path(of: mount, below: outer, called: outer))
+            return .host(try resolveSubpath(of: mount, below: outer, describedAs: outer))
         }
         let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
         guard Directories.exists(directory) else {
             throw LaunchFailure(
                 "the data of \(mount.displayName) is missing from \(directory)", fix: "see mesh volume list")
         }
-        let path: String = try path(of: mount, below: directory, called: "the volume \(mount.volume)")
+        let path: String = try resolveSubpath(
+            of: mount, below: directory, describedAs: "the volume \(mount.volume)")
         return Directories.isLink(directory) ? .host(path) : .kept(path)
     }
 
-    private func path(of mount: Mount, below directory: String, called name: String) throws(LaunchFailure)
+    private func resolveSubpath(of mount: Mount, below directory: String, describedAs name: String)
+        throws(LaunchFailure)
         -> String
     {
-        let root: String = try hostPath(directory)
+        let root: String = try resolveOrCreateHostPath(directory)
         var path: String = root
         // Check each path component, because a program that mounts the whole directory may have replaced an entry with a symlink.
         for part in mount.subpath.split(separator: "/") {
-            path = try hostPath("\(path)/\(part)")
+            path = try resolveOrCreateHostPath("\(path)/\(part)")
             guard path.isWithin(path: root) else {
                 throw LaunchFailure(
                     "\(mount.displayName) is a symlink that points outside \(name)",
@@ -339,7 +352,7 @@ struct ImagePreparation {
     }
 
     /// Returns the real path of a host file or directory. Except in a dry run, a missing directory is created, as Docker does.
-    private func hostPath(_ path: String) throws(LaunchFailure) -> String {
+    private func resolveOrCreateHostPath(_ path: String) throws(LaunchFailure) -> String {
         if !Directories.exists(path), !isDry {
             var parent = path.hasPrefix("/") ? "" : "."
             for part in path.split(separator: "/") {

@@ -76,7 +76,7 @@ struct ImageTree {
     }
 
     /// Returns the contents of a small file, or an empty array if it can't be read.
-    func content(_ path: String) -> [UInt8] {
+    func readFile(_ path: String) -> [UInt8] {
         let file = open(path)
         guard file >= 0 else { return [] }
         defer { close(file) }
@@ -86,7 +86,7 @@ struct ImageTree {
     // MARK: Command lookup
 
     enum SearchResult {
-        case found(ExecutableImage)
+        case found(OpenExecutable)
         case notExecutable(String)
         case notFound
         /// The result is unknown, because the launcher can't access some of the candidate paths. The program may have access to them.
@@ -94,7 +94,9 @@ struct ImageTree {
     }
 
     /// Searches the image for the command `word`, using the PATH of the image's environment.
-    func search(_ word: String, path: String, directory: String) -> SearchResult {
+    func findCommand(_ word: String, searchPath path: String, workingDirectory directory: String)
+        -> SearchResult
+    {
         let start = directory.hasSuffix("/") ? directory : directory + "/"
         let candidates =
             word.contains("/")
@@ -112,7 +114,7 @@ struct ImageTree {
             if fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
                 status.st_mode & 0o111 != 0
             {
-                return .found(executable(SystemText(candidate), descriptor))
+                return .found(openExecutable(SystemText(candidate), descriptor))
             }
             close(descriptor)
             denied = denied ?? candidate
@@ -120,8 +122,8 @@ struct ImageTree {
         return isHidden ? .hidden : denied.map { .notExecutable($0) } ?? .notFound
     }
 
-    private func executable(_ path: SystemText, _ descriptor: Int32) -> ExecutableImage {
-        ExecutableImage.open(path, OpenFile(path, descriptor, isMovedLater: true)) { interpreter in
+    private func openExecutable(_ path: SystemText, _ descriptor: Int32) -> OpenExecutable {
+        OpenExecutable.open(path, OpenFile(path, descriptor, isMovedLater: true)) { interpreter in
             let file = open(interpreter)
             return file < 0 ? nil : OpenFile(SystemText(interpreter), file, isMovedLater: true)
         }

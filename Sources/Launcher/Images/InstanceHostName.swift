@@ -13,11 +13,11 @@ enum InstanceHostName {
         let given = configuration.image.hostName
         // A multi-container Pod sets the hostname to its own name explicitly, which is treated as the default.
         guard given.isEmpty || given == name && !configuration.programs.isEmpty else { return given }
-        let number = Directories.environment(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
+        let number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : InstanceAddressInfo.fromEnvironment?.tag.label ?? Directories.environment(
+            : InstanceAddressInfo.fromEnvironment?.tag.label ?? Directories.environmentVariable(
                 MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }

@@ -1,7 +1,7 @@
 // The file system of a program that has its own image, in a workload with several programs.
 //
 // Init builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). It retains that tree, and a locked copy
-// in the inner namespace B, for all runs of the program. A run as PID 1 creates its own copy (`ProgramNamespace`). The network
+// in the inner namespace B, for all runs of the program. A run as PID 1 creates its own copy (`ProgramPIDNamespace`). The network
 // and hostname are shared with the workload.
 
 import CLinuxShims
@@ -19,13 +19,13 @@ struct ProgramWithImage {
 }
 
 /// A directory in memory that several programs share.
-struct SharedMemory: Equatable {
+struct SharedMemoryDirectory: Equatable {
     let path: String
     /// The size limit, or 0.
     let bytes: UInt64
 
     /// Returns the workload's shared memory directories, each once, with the largest requested size.
-    static func all(_ configuration: WorkloadConfiguration, in directory: String) -> [SharedMemory] {
+    static func all(_ configuration: WorkloadConfiguration, in directory: String) -> [SharedMemoryDirectory] {
         var sizes: [String: UInt64] = [:]
         for volume in configuration.images.flatMap(\.volumes) {
             guard case .memory(let bytes) = volume.source, !volume.sharing.isEmpty, !volume.isDockerSocket,
@@ -34,7 +34,7 @@ struct SharedMemory: Equatable {
             sizes[volume.sharing] = max(sizes[volume.sharing] ?? 0, bytes)
         }
         return sizes.sorted { $0.key < $1.key }.map {
-            SharedMemory(path: directoryPath($0.key, in: directory), bytes: $0.value)
+            SharedMemoryDirectory(path: directoryPath($0.key, in: directory), bytes: $0.value)
         }
     }
 
@@ -46,17 +46,20 @@ struct SharedMemory: Equatable {
 extension ProgramWithImage {
     /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's, which locks its mounts. This runs
     /// in a child process, because a process can't return to the outer namespace.
-    func lockedCopy(of unlocked: Int32, in user: Int32) throws(LaunchFailure) -> Int32 {
-        let (own, childs) = try Packet.pair()
+    func copyAndLockMountNamespace(_ unlocked: Int32, inUserNamespace user: Int32) throws(LaunchFailure)
+        -> Int32
+    {
+        let (own, childs) = try Packet.makeSocketPair()
         defer { close(own) }
         let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
             do throws(LaunchFailure) {
-                try MountSetup.enter(unlocked)
+                try MountSetup.enterMountNamespace(unlocked)
                 try checked(
                     mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "cannot enter the workload's namespaces"
                 )
                 try MountSetup.unshareMountNamespace()
-                Packet.send([0], descriptors: [try ProgramNamespace.openCurrent("mnt")], to: childs)
+                Packet.send(
+                    [0], descriptors: [try ProgramPIDNamespace.openCurrentNamespace("mnt")], to: childs)
                 _exit(0)
             } catch {
                 Packet.send(Array("\(name): \(error)".utf8), to: childs)

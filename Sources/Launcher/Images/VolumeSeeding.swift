@@ -21,19 +21,23 @@ enum VolumeSeeding {
     /// - Parameters:
     ///   - root: the root of the image's file system.
     ///   - target: the volume's mount point in the image.
-    static func fill(_ directory: String, from root: Int32, at target: String) throws(LaunchFailure) {
+    static func populateVolume(_ directory: String, fromImageRoot root: Int32, at target: String)
+        throws(LaunchFailure)
+    {
         let end = directory.lastIndex(of: "/") ?? directory.startIndex
         let parent = String(directory[..<end])
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
         // The temporary directory gets this name while its files are moved into a blank volume, so that other launches can wait for it.
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
-        if Directories.exists(directory), place < 0 || !isBlank(directory) { return wait(for: moving) }
-        removeAbandonedDrafts(in: parent)
+        if Directories.exists(directory), place < 0 || !isMarkedUnpopulated(directory) {
+            return waitForUnlock(of: moving)
+        }
+        removeAbandonedStaging(in: parent)
         let (draft, lock) = try createStagingDirectory(in: parent, for: directory)
         defer { close(lock) }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
-        if isPristine(draft) {
+        if isEmptyWithDefaultOwnerAndMode(draft) {
             let now = timespec(tv_sec: time(nil), tv_nsec: blankMark)
             futimens(lock, [now, now])
         }
@@ -47,14 +51,16 @@ enum VolumeSeeding {
         guard code == EEXIST || code == ENOTEMPTY else {
             throw LaunchFailure("cannot create the volume \(directory): \(errorText(code))", fix: "")
         }
-        guard !isPristine(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
+        guard !isEmptyWithDefaultOwnerAndMode(draft), mesh_rename_new(draft, moving) == 0 else {
+            return waitForUnlock(of: moving)
+        }
         defer { _ = try? removeTree(moving) }
-        if isBlank(directory) { try move(moving, into: directory) }
+        if isMarkedUnpopulated(directory) { try moveContents(of: moving, into: directory) }
     }
 
     // MARK: Blank volumes
 
-    private static func wait(for draft: String) {
+    private static func waitForUnlock(of draft: String) {
         let lock = open(draft, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         guard lock >= 0 else { return }
         flock(lock, LOCK_EX)
@@ -62,21 +68,22 @@ enum VolumeSeeding {
     }
 
     /// Returns whether `directory` is empty and has the owner and mode of a newly created directory.
-    private static func isPristine(_ directory: String) -> Bool {
+    private static func isEmptyWithDefaultOwnerAndMode(_ directory: String) -> Bool {
         var status = stat()
         return lstat(directory, &status) == 0 && status.st_mode == S_IFDIR | 0o755
             && status.st_uid == geteuid()
             && status.st_gid == getegid() && FileBytes.entryNames(inDirectory: directory).isEmpty
     }
 
-    private static func isBlank(_ directory: String) -> Bool {
+    private static func isMarkedUnpopulated(_ directory: String) -> Bool {
         var status = stat()
-        return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isPristine(directory)
+        return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark
+            && isEmptyWithDefaultOwnerAndMode(directory)
     }
 
     /// Moves the contents, owner and mode of `draft` to `directory`. The directory itself isn't replaced, because other programs
     /// may have mounted it.
-    private static func move(_ draft: String, into directory: String) throws(LaunchFailure) {
+    private static func moveContents(of draft: String, into directory: String) throws(LaunchFailure) {
         var status = stat()
         let what = "cannot populate the volume \(directory)"
         try checked(lstat(draft, &status), what)
@@ -121,7 +128,7 @@ enum VolumeSeeding {
         }
     }
 
-    private static func removeAbandonedDrafts(in parent: String) {
+    private static func removeAbandonedStaging(in parent: String) {
         for name in FileBytes.entryNames(inDirectory: parent) where name.hasPrefix(draftPrefix) {
             let lock = open("\(parent)/\(name)", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
             guard lock >= 0 else { continue }

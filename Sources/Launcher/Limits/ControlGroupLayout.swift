@@ -30,7 +30,7 @@ struct ControlGroupLayout: Equatable {
         }
         for mount in mounts {
             func own(_ path: Substring) -> String? {
-                ControlGroupLayout.path(path, from: mount.root, at: mount.point)
+                ControlGroupLayout.cgroupDirectory(path, mountRoot: mount.root, mountPoint: mount.point)
             }
             if mount.type == "cgroup2", unified == nil, let own = paths[""].flatMap(own) {
                 unified = (mount.point, own)
@@ -43,7 +43,9 @@ struct ControlGroupLayout: Equatable {
     }
 
     /// Returns the file system path of `group`, or nil if it is outside the mounted part of the hierarchy.
-    private static func path(_ group: Substring, from root: String, at place: String) -> String? {
+    private static func cgroupDirectory(_ group: Substring, mountRoot root: String, mountPoint place: String)
+        -> String?
+    {
         var rest = group
         if root != "/" {
             guard group == root || group.hasPrefix(root + "/") else { return nil }

@@ -7,11 +7,13 @@ enum LimitSupportReport {
     static let subcommand = "--limits"
 
     static func run() -> Never {
-        let places = LimitTargetResolver()
+        let places = CgroupLocationResolver()
         var text = ""
         for controller in CgroupController.allCases {
             text += "\(controller)"
-            if case .nowhere(let why, let fix) = places.target(of: controller) { text += "\t\(why)\t\(fix)" }
+            if case .nowhere(let why, let fix) = places.location(for: controller) {
+                text += "\t\(why)\t\(fix)"
+            }
             text += "\n"
         }
         StandardStreams.write(Array(text.utf8), to: 1)

@@ -27,7 +27,7 @@ struct SystemdScopeRequest {
             throw LaunchFailure("systemd at \(path) rejected authentication", fix: "")
         }
         let before = FileBytes.read("/proc/\(process)/cgroup")
-        StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
+        StandardStreams.write(Array("BEGIN\r\n".utf8) + encodeMethodCall(), to: socket)
         try reader.awaitReply()
         // Wait for the cgroup to change, because systemd replies before it moves the process.
         for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
@@ -37,27 +37,31 @@ struct SystemdScopeRequest {
         }
     }
 
-    func message() -> [UInt8] {
+    func encodeMethodCall() -> [UInt8] {
         var body = DBusWriter()
-        body.text(name)
-        body.text("fail")
-        body.array(alignment: 8) { properties in
-            func add(_ name: String, _ type: String, _ write: (inout DBusWriter) -> Void) {
+        body.writeString(name)
+        body.writeString("fail")
+        body.writeArray(alignment: 8) { properties in
+            func addProperty(_ name: String, _ type: String, _ write: (inout DBusWriter) -> Void) {
                 properties.align(8)
-                properties.text(name)
-                properties.signature(type)
+                properties.writeString(name)
+                properties.writeSignature(type)
                 write(&properties)
             }
-            add("Description", "s") { $0.text("mesh: a workload with limits") }
-            add("PIDs", "au") { value in value.array(alignment: 4) { $0.uint32(UInt32(process)) } }
-            add("Delegate", "b") { $0.uint32(1) }
-            add("CollectMode", "s") { $0.text("inactive-or-failed") }
+            addProperty("Description", "s") { $0.writeString("mesh: a workload with limits") }
+            addProperty("PIDs", "au") { value in
+                value.writeArray(alignment: 4) { $0.writeUInt32(UInt32(process)) }
+            }
+            addProperty("Delegate", "b") { $0.writeUInt32(1) }
+            addProperty("CollectMode", "s") { $0.writeString("inactive-or-failed") }
             // Order the scope so that at shutdown the runner stops the workload before systemd does.
-            add("Before", "as") { value in value.array(alignment: 4) { $0.text("mesh-runner.service") } }
+            addProperty("Before", "as") { value in
+                value.writeArray(alignment: 4) { $0.writeString("mesh-runner.service") }
+            }
         }
         // The list of auxiliary units is empty.
-        body.array(alignment: 8) { _ in }
-        return DBusWriter.call(
+        body.writeArray(alignment: 8) { _ in }
+        return DBusWriter.encodeMethodCall(
             "StartTransientUnit", of: "org.freedesktop.systemd1.Manager", at: "/org/freedesktop/systemd1",
             "ssa(sv)a(sa(sv))", body.bytes)
     }
@@ -69,21 +73,23 @@ struct DBusWriter {
 
     mutating func align(_ size: Int) { while bytes.count % size != 0 { bytes.append(0) } }
 
-    mutating func uint32(_ value: UInt32) {
+    mutating func writeUInt32(_ value: UInt32) {
         align(4)
         withUnsafeBytes(of: value.littleEndian) { bytes += $0 }
     }
 
-    mutating func text(_ text: String) {
-        uint32(UInt32(text.utf8.count))
+    mutating func writeString(_ text: String) {
+        writeUInt32(UInt32(text.utf8.count))
         bytes += Array(text.utf8) + [0]
     }
 
-    mutating func signature(_ text: String) { bytes += [UInt8(text.utf8.count)] + Array(text.utf8) + [0] }
+    mutating func writeSignature(_ text: String) {
+        bytes += [UInt8(text.utf8.count)] + Array(text.utf8) + [0]
+    }
 
     /// Writes an array. `alignment` is that of its elements; the padding before the first element isn't included in the length.
-    mutating func array(alignment: Int, _ elements: (inout DBusWriter) -> Void) {
-        uint32(0)
+    mutating func writeArray(alignment: Int, _ elements: (inout DBusWriter) -> Void) {
+        writeUInt32(0)
         let place = bytes.count - 4
         align(alignment)
         let start = bytes.count
@@ -92,28 +98,28 @@ struct DBusWriter {
         withUnsafeBytes(of: count.littleEndian) { bytes.replaceSubrange(place..<place + 4, with: $0) }
     }
 
-    static func call(
+    static func encodeMethodCall(
         _ member: String, of interface: String, at path: String, _ types: String, _ body: [UInt8]
     ) -> [UInt8] {
         var message = DBusWriter()
         // The header: little-endian, method call, no flags, protocol version 1.
         message.bytes = [UInt8(ascii: "l"), 1, 0, 1]
-        message.uint32(UInt32(body.count))
+        message.writeUInt32(UInt32(body.count))
         // The message's serial number.
-        message.uint32(1)
-        message.array(alignment: 8) { fields in
+        message.writeUInt32(1)
+        message.writeArray(alignment: 8) { fields in
             for (code, type, value) in [(1, "o", path), (2, "s", interface), (3, "s", member)]
                 as [(UInt8, String, String)]
             {
                 fields.align(8)
                 fields.bytes.append(code)
-                fields.signature(type)
-                fields.text(value)
+                fields.writeSignature(type)
+                fields.writeString(value)
             }
             fields.align(8)
             fields.bytes.append(8)
-            fields.signature("g")
-            fields.signature(types)
+            fields.writeSignature("g")
+            fields.writeSignature(types)
         }
         message.align(8)
         return message.bytes + body
@@ -138,11 +144,11 @@ struct DBusReader {
     func awaitReply() throws(LaunchFailure) {
         while let head = readBytes(16) {
             let isLittle = head[0] == UInt8(ascii: "l")
-            func number(_ bytes: ArraySlice<UInt8>) -> Int {
+            func decodeInteger(_ bytes: ArraySlice<UInt8>) -> Int {
                 (isLittle ? Array(bytes.reversed()) : Array(bytes)).reduce(0) { $0 << 8 | Int($1) }
             }
-            let fields = (number(head[12..<16]) + 7) & ~7
-            let length = number(head[4..<8])
+            let fields = (decodeInteger(head[12..<16]) + 7) & ~7
+            let length = decodeInteger(head[4..<8])
             guard fields + length <= 1 << 20, readBytes(fields) != nil, let body = readBytes(length) else {
                 break
             }

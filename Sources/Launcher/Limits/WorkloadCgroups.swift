@@ -27,16 +27,16 @@ final class WorkloadCgroups {
         let group = WorkloadCgroups(configuration.limits)
         let name = "mesh-\(getpid())-\(MonotonicTime.current().nanoseconds % 1_000_000_007)"
         let controllers = CgroupController.allCases.filter { configuration.limits[$0] > 0 }
-        var targets = LimitTargetResolver()
-        if let socket = controllers.compactMap({ targets.target(of: $0).systemdSocket }).first {
+        var targets = CgroupLocationResolver()
+        if let socket = controllers.compactMap({ targets.location(for: $0).systemdSocket }).first {
             do throws(LaunchFailure) {
                 try SystemdScopeRequest(name: name + ".scope", process: getpid()).send(to: socket)
-                targets = LimitTargetResolver(isGiven: true)
+                targets = CgroupLocationResolver(isGiven: true)
             } catch { StandardStreams.printError("resource limits not applied: \(error)") }
         }
         // Determine all targets first, because applying a limit may move this process to a child cgroup, which would change later
         // results.
-        for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
+        for (controller, target) in controllers.map({ ($0, targets.location(for: $0)) }) {
             do throws(LaunchFailure) { try group.applyLimit(controller, at: target, name) } catch {
                 StandardStreams.printError("\(controller) limit not applied: \(error)")
             }
@@ -49,7 +49,7 @@ final class WorkloadCgroups {
     // MARK: Creating cgroups
 
     private func applyLimit(
-        _ controller: CgroupController, at target: LimitTarget, _ name: String
+        _ controller: CgroupController, at target: CgroupLocation, _ name: String
     ) throws(LaunchFailure) {
         var directory = ""
         switch target {
@@ -58,11 +58,15 @@ final class WorkloadCgroups {
             directory = own + "/workload"
             // Move mesh's own processes to a child cgroup, because controllers can be enabled only in a cgroup without processes.
             let aside = own + "/mesh"
-            if mkdir(aside, 0o755) == 0 { try WorkloadCgroups.set(aside + "/cgroup.procs", to: "0") }
-            try WorkloadCgroups.set(own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
+            if mkdir(aside, 0o755) == 0 {
+                try WorkloadCgroups.writeControlFile(aside + "/cgroup.procs", to: "0")
+            }
+            try WorkloadCgroups.writeControlFile(
+                own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .top(let top):
             directory = top + "/" + name
-            try WorkloadCgroups.set(top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
+            try WorkloadCgroups.writeControlFile(
+                top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .scope: throw LaunchFailure("systemd did not provide a cgroup", fix: "")
         case .nowhere(let why, let fix): throw LaunchFailure(why, fix: fix)
         }
@@ -85,12 +89,13 @@ final class WorkloadCgroups {
     private func setV2Limit(_ controller: CgroupController, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try WorkloadCgroups.set(directory + "/memory.max", to: "\(limits.memory)")
+            try WorkloadCgroups.writeControlFile(directory + "/memory.max", to: "\(limits.memory)")
             // Allow as much swap as memory, as Docker does. Errors are ignored, because the kernel may not support swap limits.
             _ = FileBytes.writeKernelSetting(directory + "/memory.swap.max", to: "\(limits.memory)")
             counter = directory + "/memory.events"
         case .processors:
-            try WorkloadCgroups.set(directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
+            try WorkloadCgroups.writeControlFile(
+                directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
         case .processes: try setProcessLimit(in: directory)
         }
     }
@@ -98,23 +103,24 @@ final class WorkloadCgroups {
     private func setV1Limit(_ controller: CgroupController, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try WorkloadCgroups.set(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
+            try WorkloadCgroups.writeControlFile(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
             _ = FileBytes.writeKernelSetting(
                 directory + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
             counter = directory + "/memory.oom_control"
         case .processors:
-            try WorkloadCgroups.set(directory + "/cpu.cfs_period_us", to: "100000")
-            try WorkloadCgroups.set(directory + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
+            try WorkloadCgroups.writeControlFile(directory + "/cpu.cfs_period_us", to: "100000")
+            try WorkloadCgroups.writeControlFile(
+                directory + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
         case .processes: try setProcessLimit(in: directory)
         }
     }
 
     /// Sets the process limit. The limit is raised by one, because the workload's first process belongs to mesh.
     private func setProcessLimit(in directory: String) throws(LaunchFailure) {
-        try WorkloadCgroups.set(directory + "/pids.max", to: "\(limits.processes + 1)")
+        try WorkloadCgroups.writeControlFile(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
 
-    private static func set(_ file: String, to value: String) throws(LaunchFailure) {
+    private static func writeControlFile(_ file: String, to value: String) throws(LaunchFailure) {
         guard !FileBytes.writeKernelSetting(file, to: value) else { return }
         let code = errno
         throw LaunchFailure("cannot write \(value) to \(file): \(errorText(code))", fix: "")
@@ -136,7 +142,7 @@ final class WorkloadCgroups {
     // MARK: Joining, monitoring and removing
 
     /// Moves the calling process into the cgroups. The workload's first process calls this before it uses any resources.
-    func enter() {
+    func addCurrentProcess() {
         for entry in entries where write(entry, "0", 1) < 0 {
             StandardStreams.printError(
                 "resource limits not applied: cannot join the cgroup: \(errorText(errno))")
@@ -144,7 +150,7 @@ final class WorkloadCgroups {
     }
 
     /// Returns a message if the OOM killer has killed a process since the last call; otherwise nil.
-    func newKillReason() -> String? {
+    func takeOOMKillMessage() -> String? {
         let line = (FileBytes.readText(counter) ?? "").split(separator: "\n").first {
             $0.hasPrefix("oom_kill ")
         }

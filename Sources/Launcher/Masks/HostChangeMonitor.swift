@@ -13,7 +13,7 @@ import Primitives
 import SystemIO
 
 final class HostChangeMonitor {
-    private struct Watch {
+    private struct ThrottledWatch {
         var notice: DirectoryChangeNotifier
         var pause: MonotonicTime.Duration
         var quietUntil = MonotonicTime(nanoseconds: 0)
@@ -29,8 +29,9 @@ final class HostChangeMonitor {
     private let outer: Int32
     private var masks: MaskPlan
     private var names: ResolverFileWriter?
-    private var prompt = Watch(notice: DirectoryChangeNotifier(signal: SIGIO), pause: .milliseconds(1))
-    private var lazy = Watch(
+    private var prompt = ThrottledWatch(
+        notice: DirectoryChangeNotifier(signal: SIGIO), pause: .milliseconds(1))
+    private var lazy = ThrottledWatch(
         notice: DirectoryChangeNotifier(signal: SIGURG), pause: HostChangeMonitor.lazyPause.shortest)
     private var lastFailure: LaunchFailure?
 
@@ -44,10 +45,10 @@ final class HostChangeMonitor {
     {
         var tables: [Int32] = []
         for tree in trees {
-            try MountSetup.enter(tree.namespace)
+            try MountSetup.enterMountNamespace(tree.namespace)
             tables.append(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC))
         }
-        try MountSetup.enter(outer)
+        try MountSetup.enterMountNamespace(outer)
         mountTables = tables
         self.gate = gate
         self.trees = trees
@@ -86,7 +87,7 @@ final class HostChangeMonitor {
 
     func processPendingWork() {
         updateIfDue()
-        gate.answerOpens { file, name in
+        gate.allowOrDenyPendingOpens { file, name in
             trees.flatMap(\.views).allSatisfy { $0.allowsOpen(file, named: name, hiding: masks.places) }
         }
     }
@@ -94,14 +95,14 @@ final class HostChangeMonitor {
     private func updateIfDue() {
         let now = MonotonicTime.current()
         guard let dueAt, dueAt <= now else { return }
-        if prompt.isDue, prompt.quietUntil <= now { rearmPromptWatches() }
+        if prompt.isDue, prompt.quietUntil <= now { rearmFastWatches() }
         if lazy.isDue, lazy.quietUntil <= now {
             lazy.notice.stopWatchingAll()
             for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
             // If the kernel doesn't support directory notifications, poll every second.
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
-        if update() {
+        if refreshMasksAndResolverFiles() {
             // Reset the pause, because more changes tend to follow, as when a directory is deleted and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
         }
@@ -112,13 +113,13 @@ final class HostChangeMonitor {
     }
 
     /// Propagates the program's final changes in /run to the host, after the program has exited.
-    func flushRunChanges() {
+    func flushRunDirectoryChanges() {
         for view in trees.flatMap(\.views) where view.backingPath != nil {
-            try? view.prepare(hiding: masks.places)
+            try? view.synchronize(hiding: masks.places)
         }
     }
 
-    private func rearmPromptWatches() {
+    private func rearmFastWatches() {
         prompt.isDue = false
         prompt.notice.stopWatchingAll()
         let views: [RunDirectoryView] = trees.flatMap(\.views)
@@ -131,20 +132,20 @@ final class HostChangeMonitor {
     }
 
     /// Updates all masks and name resolution files, and returns whether a masked path has appeared or disappeared.
-    private func update() -> Bool {
+    private func refreshMasksAndResolverFiles() -> Bool {
         let former: [String] = masks.directories + masks.files
         masks = masks.refreshed()
         for tree in trees {
             var failure: LaunchFailure?
-            do { try tree.prepare(masks) } catch { failure = error }
+            do { try tree.prepareMounts(masks) } catch { failure = error }
             if tree.hasPendingMounts {
                 do throws(LaunchFailure) {
-                    try MountSetup.enter(tree.namespace)
-                    try tree.apply()
+                    try MountSetup.enterMountNamespace(tree.namespace)
+                    try tree.attachPendingMounts()
                 } catch { failure = failure ?? error }
                 // Exit if returning to the outer namespace fails, because the next update would mistake the workload's files for
                 // the host's.
-                guard (try? MountSetup.enter(outer)) != nil else { _exit(ExitCode.ownFailure) }
+                guard (try? MountSetup.enterMountNamespace(outer)) != nil else { _exit(ExitCode.ownFailure) }
             }
             guard let failure, failure != lastFailure else { continue }
             lastFailure = failure

@@ -20,7 +20,7 @@ package struct MaskPlan: Equatable, Sendable {
         }
     }
 
-    package enum Kind: Equatable, Sendable { case directory, file }
+    package enum PathKind: Equatable, Sendable { case directory, file }
 
     /// The real paths of the masked directories. None is nested in another.
     package var directories: [String]
@@ -44,7 +44,7 @@ package struct MaskPlan: Equatable, Sendable {
     ///   - look: returns the real path and kind of a path, or nil if it doesn't exist.
     package init(
         candidates: [String], configurationFile: String?, sockets: [String],
-        look: (String) -> (path: String, kind: Kind)?
+        look: (String) -> (path: String, kind: PathKind)?
     ) throws(LaunchFailure) {
         self.candidates = candidates
         var directories: Set<String> = []
@@ -69,7 +69,7 @@ package struct MaskPlan: Equatable, Sendable {
     }
 
     private mutating func exposeSocket(
-        _ socket: String, _ look: (String) -> (path: String, kind: Kind)?
+        _ socket: String, _ look: (String) -> (path: String, kind: PathKind)?
     ) throws(LaunchFailure) {
         guard let (path, _) = look(socket) else {
             throw LaunchFailure(
@@ -114,8 +114,8 @@ package struct MaskPlan: Equatable, Sendable {
     ///   - own: mesh's directories.
     ///   - sessionDirectory: $XDG_RUNTIME_DIR, if it is set.
     ///   - multiplexers: the directories that contain tmux's sockets.
-    package static func candidatePaths(
-        own: [String], sessionDirectory: String?, multiplexers: [String]
+    package static func pathsToMask(
+        meshDirectories own: [String], sessionDirectory: String?, tmuxDirectories multiplexers: [String]
     ) -> [String] {
         let services = [
             "mesh", "dbus", "nscd", "systemd", "screen", "docker", "containerd", "podman", "crio",

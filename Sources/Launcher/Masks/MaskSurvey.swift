@@ -7,19 +7,21 @@ import Workloads
 
 extension MaskPlan {
     static func forCurrentHost(
-        _ configuration: WorkloadConfiguration, configurationFile: String?, paths: MeshPaths, account: Account
+        _ configuration: WorkloadConfiguration, configurationFile: String?, paths: MeshPaths,
+        account: UnixAccount
     ) throws(LaunchFailure) -> MaskPlan {
-        let session: String? = Directories.environment("XDG_RUNTIME_DIR")
+        let session: String? = Directories.environmentVariable("XDG_RUNTIME_DIR")
         var plan = try MaskPlan(
-            candidates: candidatePaths(
-                own: [paths.runtime, paths.state, paths.config, paths.cache] + tokenPaths(),
-                sessionDirectory: session, multiplexers: tmuxDirectories(account)),
+            candidates: pathsToMask(
+                meshDirectories: [paths.runtime, paths.state, paths.config, paths.cache] + joinTokenPaths(),
+                sessionDirectory: session, tmuxDirectories: tmuxDirectories(account)),
             configurationFile: configurationFile, sockets: configuration.sockets + syslogSockets(),
             look: realPathAndKind)
         plan.runDirectories = Set(["/run", "/var/run"].compactMap { realPathAndKind($0)?.path }).sorted()
-        plan.places = Set(plan.candidates.map(resolvingParents) + plan.directories + plan.files).subtracting([
-            "/"
-        ])
+        plan.places = Set(plan.candidates.map(resolvingParentSymlinks) + plan.directories + plan.files)
+            .subtracting([
+                "/"
+            ])
         plan.sessionDirectories = Set(
             [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(realPathAndKind)?.path }
         )
@@ -31,14 +33,14 @@ extension MaskPlan {
         {
             plan.binds.append(Bind(path, at: path, isReadOnly: true))
         }
-        plan.addAgents(configuration, account: account)
+        plan.addSSHAndGPGAgents(configuration, account: account)
         return plan
     }
 
     /// Returns the paths to mask so that the program can't read a guest's join token. Kubernetes updates a Secret by replacing
     /// the directory behind `..data`, so in that case the whole volume is hidden.
-    private static func tokenPaths() -> [String] {
-        guard let file = GuestRenewal.tokenFileFromEnvironment else { return [] }
+    private static func joinTokenPaths() -> [String] {
+        guard let file = GuestCertificateRenewer.tokenFileFromEnvironment else { return [] }
         let parent: String = Directory.parent(of: file)
         return [Directories.isLink(parent + "/..data") ? parent : file]
     }
@@ -56,7 +58,7 @@ extension MaskPlan {
     }
 
     /// Creates the user's tmux socket directory, as tmux would, so that it is masked from the start and never briefly exposed.
-    static func createTmuxDirectory(_ account: Account) { mkdir(tmuxDirectories(account)[0], 0o700) }
+    static func createTmuxDirectory(_ account: UnixAccount) { mkdir(tmuxDirectories(account)[0], 0o700) }
 
     /// Returns the target of systemd's /dev/log, if it exists. The socket stays reachable because syslog(3) would otherwise fail
     /// silently.
@@ -65,8 +67,8 @@ extension MaskPlan {
     }
 
     /// Returns the tmux socket directories that `account` can enter: its own, or every user's for root.
-    private static func tmuxDirectories(_ account: Account) -> [String] {
-        let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
+    private static func tmuxDirectories(_ account: UnixAccount) -> [String] {
+        let parent = Directories.environmentVariable("TMUX_TMPDIR") ?? "/tmp"
         let others: [String] =
             account.userID == 0
             ? FileBytes.entryNames(inDirectory: parent).filter { $0.hasPrefix("tmux-") } : []
@@ -75,17 +77,19 @@ extension MaskPlan {
     }
 
     /// Returns `path` with symlinks resolved in as much of it as exists.
-    static func resolved(_ path: String) -> String { realPathAndKind(path)?.path ?? resolvingParents(path) }
+    static func resolvingSymlinks(_ path: String) -> String {
+        realPathAndKind(path)?.path ?? resolvingParentSymlinks(path)
+    }
 
     /// Returns `path` with symlinks resolved in all but the last component, which may be a symlink or missing. A relative path is
     /// returned unchanged.
-    static func resolvingParents(_ path: String) -> String {
+    static func resolvingParentSymlinks(_ path: String) -> String {
         guard path.hasPrefix("/"), let name = path.split(separator: "/").last else { return path }
-        let parent: String = resolved(Directory.parent(of: String(path[..<name.endIndex])))
+        let parent: String = resolvingSymlinks(Directory.parent(of: String(path[..<name.endIndex])))
         return (parent == "/" ? "" : parent) + "/" + name
     }
 
-    static func realPathAndKind(_ path: String) -> (path: String, kind: Kind)? {
+    static func realPathAndKind(_ path: String) -> (path: String, kind: PathKind)? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }
         var status = stat()

@@ -4,7 +4,7 @@
 // Theory of operation
 //
 //   An update has two phases. `prepare` runs in a mount namespace where the host's files are visible, and creates detached mounts
-//   for whatever is missing. `apply` attaches them in the workload's mount namespace: first the views of /run, then masks, then
+//   for whatever is missing. `attachPendingMounts` attaches them in the workload's mount namespace: first the views of /run, then masks, then
 //   bind mounts. The initial setup and later updates (`HostChangeMonitor`) use the same code.
 //
 //   The workload can modify its tree, and init may be root. So all paths are opened relative to descriptors, without following
@@ -51,16 +51,16 @@ final class MaskedTree {
 
     /// Attaches the initial mounts, and takes ownership of the descriptor `root`. This process must be in the workload's mount
     /// namespace.
-    func start(at root: Int32) throws(LaunchFailure) {
+    func attachInitialMounts(at root: Int32) throws(LaunchFailure) {
         self.root = root
-        namespace = try ProgramNamespace.openCurrent("mnt")
-        try apply(isFirst: true)
+        namespace = try ProgramPIDNamespace.openCurrentNamespace("mnt")
+        try attachPendingMounts(isFirst: true)
     }
 
     // MARK: Preparing mounts in the host's mount namespace
 
-    func prepare(_ plan: MaskPlan) throws(LaunchFailure) {
-        for view in views { try view.prepare(hiding: plan.places) }
+    func prepareMounts(_ plan: MaskPlan) throws(LaunchFailure) {
+        for view in views { try view.synchronize(hiding: plan.places) }
         let isFirst: Bool = root < 0
         for path in plan.directories where needsMask(path, plan) {
             let mask: stat? = masks[path].flatMap(MaskedTree.status)
@@ -100,11 +100,12 @@ final class MaskedTree {
     }
 
     private func needsMask(_ path: String, _ plan: MaskPlan) -> Bool {
-        MaskPlan.containsPath(source, path) && path != source && view(hiding: path, plan.places) == nil
+        MaskPlan.containsPath(source, path) && path != source
+            && runDirectoryView(hiding: path, plan.places) == nil
             && !plan.binds.contains { $0.target == path }
     }
 
-    private func view(hiding path: String, _ places: Set<String>) -> RunDirectoryView? {
+    private func runDirectoryView(hiding path: String, _ places: Set<String>) -> RunDirectoryView? {
         views.first { view in
             MaskPlan.containsPath(view.path, path)
                 && places.contains("\(view.path)/\(path.dropFirst(view.path.count + 1).prefix { $0 != "/" })")
@@ -113,7 +114,7 @@ final class MaskedTree {
 
     private func needsBindMount(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
         guard let wanted = MaskedTree.status(ofHost: bind.source) else { return false }
-        let place: Int32 = open(bind.target)
+        let place: Int32 = openInWorkloadTree(bind.target)
         // A missing mount point is created only under a mask, never in the host's own directories.
         guard place >= 0 else { return plan.hides(bind.target) }
         defer { close(place) }
@@ -126,16 +127,16 @@ final class MaskedTree {
     // MARK: Attaching mounts in the workload's mount namespace
 
     /// Attaches all pending mounts, continuing after failures, and then throws the first error.
-    func apply(isFirst: Bool = false) throws(LaunchFailure) {
+    func attachPendingMounts(isFirst: Bool = false) throws(LaunchFailure) {
         let (newMasks, binds) = (pendingMasks, pendingBinds)
         (pendingMasks, pendingBinds) = ([], [])
         var failure: LaunchFailure?
-        func attempt(_ step: () throws(LaunchFailure) -> Void) {
+        func runRecordingFirstError(_ step: () throws(LaunchFailure) -> Void) {
             do { try step() } catch { failure = failure ?? error }
         }
         for view in views {
-            attempt { () throws(LaunchFailure) in
-                try view.apply { () throws(LaunchFailure) in
+            runRecordingFirstError { () throws(LaunchFailure) in
+                try view.attachPendingMounts { () throws(LaunchFailure) in
                     try checked(open(view.path, below: root, at: source), "cannot open \(view.path)")
                 }
             }
@@ -148,11 +149,12 @@ final class MaskedTree {
             createMountPoint(for: bind.target, isDirectory: MountSetup.isDirectory(tree))
         }
         for (path, tree) in newMasks {
-            attempt { () throws(LaunchFailure) in try attach(tree, at: path, isReadOnly: false) }
+            runRecordingFirstError { () throws(LaunchFailure) in try attach(tree, at: path, isReadOnly: false)
+            }
         }
         for (bind, tree) in binds {
             defer { close(tree) }
-            attempt { () throws(LaunchFailure) in
+            runRecordingFirstError { () throws(LaunchFailure) in
                 try attach(
                     tree, at: bind.target, isReadOnly: bind.isReadOnly, replaces: !isFirst && !bind.isReadOnly
                 )
@@ -179,11 +181,11 @@ final class MaskedTree {
     private func attach(_ tree: Int32, at path: String, isReadOnly: Bool, replaces: Bool = false)
         throws(LaunchFailure)
     {
-        if replaces, case let former = open(path), former >= 0 {
-            MountSetup.detach(former)
+        if replaces, case let former = openInWorkloadTree(path), former >= 0 {
+            MountSetup.unmountLazily(former)
             close(former)
         }
-        let place: Int32 = open(path)
+        let place: Int32 = openInWorkloadTree(path)
         // Skip the mount if the host has deleted the file in the meantime, or if the path can't be opened. The workload can't
         // reach such a path either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
@@ -201,7 +203,7 @@ final class MaskedTree {
     // MARK: Opening paths
 
     /// Opens the location in the workload's tree that corresponds to the host path `path`.
-    private func open(_ path: String) -> Int32 {
+    private func openInWorkloadTree(_ path: String) -> Int32 {
         guard let view = views.first(where: { MaskPlan.containsPath($0.path, path) }) else {
             return open(path, below: root, at: source)
         }
@@ -213,7 +215,7 @@ final class MaskedTree {
     }
 
     private func statusInWorkload(_ path: String) -> stat? {
-        let place: Int32 = open(path)
+        let place: Int32 = openInWorkloadTree(path)
         guard place >= 0 else { return nil }
         defer { close(place) }
         return MaskedTree.status(place)

@@ -34,7 +34,7 @@ enum MountSetup {
         }
     }
 
-    static func enter(_ namespace: Int32) throws(LaunchFailure) {
+    static func enterMountNamespace(_ namespace: Int32) throws(LaunchFailure) {
         try checked(mesh_enter_namespace(namespace, 0), "cannot enter a mount namespace")
     }
 
@@ -111,7 +111,7 @@ enum MountSetup {
     }
 
     /// Lazily unmounts the mount whose root is the descriptor `root`. Does nothing if `root` isn't the root of a mount.
-    static func detach(_ root: Int32) { umount2("/proc/self/fd/\(root)", Int32(MNT_DETACH)) }
+    static func unmountLazily(_ root: Int32) { umount2("/proc/self/fd/\(root)", Int32(MNT_DETACH)) }
 
     /// Follows `path` through symlinks, creates an empty file at the target if it is missing, and returns the target for use as a
     /// mount point.

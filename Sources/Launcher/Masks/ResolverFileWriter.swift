@@ -9,27 +9,29 @@ struct ResolverFileWriter {
     private static let sources: [String] = ["/etc/resolv.conf", "/etc/hosts"]
 
     @Boxed private var plan: LaunchPlan
-    private var stamps: [FileStamp?] = ResolverFileWriter.currentStamps()
+    private var stamps: [FileStamp?] = ResolverFileWriter.hostFileStamps()
 
     init(_ plan: LaunchPlan) { self.plan = plan }
 
     /// The directories to watch for changes to the host's resolv.conf and hosts, including those of their symlink targets.
     var directories: Set<String> {
         Set(
-            (ResolverFileWriter.sources + ResolverFileWriter.sources.map(MaskPlan.resolved)).map(
+            (ResolverFileWriter.sources + ResolverFileWriter.sources.map(MaskPlan.resolvingSymlinks)).map(
                 Directory.parent(of:)))
     }
 
     func write() throws(LaunchFailure) {
-        for (path, content) in files() { try checked(FileBytes.overwrite(path, with: content, mode: 0o644)) }
+        for (path, content) in generatedFiles() {
+            try checked(FileBytes.overwrite(path, with: content, mode: 0o644))
+        }
     }
 
     /// Rewrites the files if the host's have changed. They are written in place, because they are bind-mounted.
     mutating func update() {
-        let current: [FileStamp?] = ResolverFileWriter.currentStamps()
+        let current: [FileStamp?] = ResolverFileWriter.hostFileStamps()
         guard current != stamps else { return }
         stamps = current
-        for (path, content) in files() {
+        for (path, content) in generatedFiles() {
             guard let former = FileBytes.read(path), former != content else { continue }
             let file: Int32 = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC)
             guard file >= 0 else { continue }
@@ -40,14 +42,14 @@ struct ResolverFileWriter {
         }
     }
 
-    private func files() -> [(path: String, content: [UInt8])] {
+    private func generatedFiles() -> [(path: String, content: [UInt8])] {
         let resolver: String = ResolverFiles.resolvConf(
             host: FileBytes.read("/etc/resolv.conf") ?? [], range: plan.ownAddress.ranges.own)
         let hosts: String = ResolverFiles.hostsFile(
-            plan.configuration.workload, own: plan.ownAddress.v4,
-            host: plan.image?.hostName ?? ResolverFileWriter.hostName(),
-            file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
-            hasState: plan.configuration.hasState, known: plan.configuration.names,
+            plan.configuration.workload, address: plan.ownAddress.v4,
+            hostName: plan.image?.hostName ?? ResolverFileWriter.hostName(),
+            systemHostsFile: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
+            hasState: plan.configuration.hasState, aliases: plan.configuration.names,
             callsOwnInstances: plan.configuration.callsOwnInstances)
         return [
             (plan.instanceDirectory + "/resolv.conf", Array(resolver.utf8)),
@@ -55,7 +57,7 @@ struct ResolverFileWriter {
         ]
     }
 
-    private static func currentStamps() -> [FileStamp?] {
+    private static func hostFileStamps() -> [FileStamp?] {
         sources.map { path in
             var status = stat()
             return stat(path, &status) == 0 ? FileStamp(status) : nil

@@ -11,7 +11,9 @@ package enum ResolverFiles {
     /// timeout for all attempts together, and a callee may need most of it. A short name is queried as is before the search list
     /// is applied, because it may be a workload's name.
     package static func resolvConf(host file: [UInt8], range: VirtualAddressRange = .original) -> String {
-        let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
+        let kept = splitIntoWordsByLine(file).filter {
+            ["search", "domain", "options", "sortlist"].contains($0[0])
+        }
         return
             (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
             + [WorkloadResolvConf.options, timeoutOptions(host: file)])
@@ -23,12 +25,12 @@ package enum ResolverFiles {
     /// musl reads the first `timeout` on a line, as the total for all attempts. glibc and Go read the last, as the timeout for
     /// each of the five attempts.
     private static func timeoutOptions(host file: [UInt8]) -> String {
-        let options: [String] = lines(file).filter { $0[0] == "options" }.flatMap { $0 }
-        func value(_ prefix: String) -> Int? {
+        let options: [String] = splitIntoWordsByLine(file).filter { $0[0] == "options" }.flatMap { $0 }
+        func optionValue(_ prefix: String) -> Int? {
             options.last { $0.hasPrefix(prefix) }.flatMap { Int($0.dropFirst(prefix.count)) }
         }
-        let timeout: Int = min(max(value("timeout:") ?? 5, 1), 30)
-        let attempts: Int = min(max(value("attempts:") ?? 2, 1), 5)
+        let timeout: Int = min(max(optionValue("timeout:") ?? 5, 1), 30)
+        let attempts: Int = min(max(optionValue("attempts:") ?? 2, 1), 5)
         let earlierServers: Int = min(max(WorkloadResolvConf.nameServers(in: file).count, 1), 3) - 1
         let whole: Int = max(timeout, timeout * earlierServers + 2)
         return "options timeout:\(whole) timeout:\(max(2, (max(whole, timeout * attempts) + 4) / 5))"
@@ -45,8 +47,9 @@ package enum ResolverFiles {
     ///   - known: additional names. Those that map to an address are listed.
     ///   - callsOwnInstances: whether the sidecar resolves the workload's own name, which is then omitted.
     package static func hostsFile(
-        _ workload: WorkloadName, own: UInt32, host: String, file: [UInt8], hasState: Bool,
-        known: [NameAlias] = [], callsOwnInstances: Bool = false
+        _ workload: WorkloadName, address own: UInt32, hostName host: String, systemHostsFile file: [UInt8],
+        hasState: Bool,
+        aliases known: [NameAlias] = [], callsOwnInstances: Bool = false
     ) -> String {
         let address = "\(IPAddress(v4: own))"
         var written = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
@@ -59,8 +62,8 @@ package enum ResolverFiles {
         for name in known {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }
         }
-        let entries = lines(file)
-        let ofHost = names(of: host, entries)
+        let entries = splitIntoWordsByLine(file)
+        let ofHost = hostNameAliases(of: host, entries)
         if !ofHost.isEmpty { written.append("\(address) \(ofHost.joined(separator: " "))") }
         let taken = Set(ofHost.map { $0.lowercased() } + localNames)
         for entry in entries where entry[0].hasPrefix("127.") || entry[0] == "::1" {
@@ -76,7 +79,7 @@ package enum ResolverFiles {
     private static let localNames = ["localhost", "ip6-localhost", "ip6-loopback"]
 
     /// Returns the names of `host` in the hosts file, with the canonical name (as printed by `hostname -f`) first.
-    private static func names(of host: String, _ entries: [[String]]) -> [String] {
+    private static func hostNameAliases(of host: String, _ entries: [[String]]) -> [String] {
         guard !host.isEmpty, !localNames.contains(host.lowercased()) else { return [] }
         let wanted = host.lowercased()
         let entry = entries.first { $0.dropFirst().contains { $0.lowercased() == wanted } } ?? []
@@ -88,7 +91,7 @@ package enum ResolverFiles {
 
     /// Splits each non-empty line into words, ignoring comments. Skips blocklist entries for 0.0.0.0, of which some hosts have
     /// very many.
-    private static func lines(_ file: [UInt8]) -> [[String]] {
+    private static func splitIntoWordsByLine(_ file: [UInt8]) -> [[String]] {
         file.split(separator: UInt8(ascii: "\n")).compactMap { line in
             guard !line.starts(with: "0.".utf8) else { return nil }
             let text = line.prefix { $0 != UInt8(ascii: "#") && $0 != UInt8(ascii: ";") }

@@ -12,7 +12,7 @@
 //   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunOpenInterceptor` makes opens atomic, and
 //   `RunViewWarnings` reports the remaining conflicts.
 //
-//   `prepare` runs in a mount namespace where the host's files are visible, and `apply` in the workload's.
+//   `synchronize` runs in a mount namespace where the host's files are visible, and `attachPendingMounts` in the workload's.
 
 import CLinuxShims
 import Glibc
@@ -28,7 +28,7 @@ final class RunDirectoryView {
     private(set) var mounted: Int32 = -1
 
     private(set) var notices = RunViewWarnings()
-    private var linkCounts = RunLinkCounts()
+    private var linkCounts = LinkCountLockTracker()
 
     private let name: String
     private let access: MaskedTree.Access
@@ -39,7 +39,7 @@ final class RunDirectoryView {
     /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     private var store: RunViewStore?
     private var isAttached: Bool = false
-    private var entries: [SystemText: RunEntry] = [:]
+    private var entries: [SystemText: RunEntryInodes] = [:]
     /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
     /// host's unmount.
     private var hostMounts: [SystemText: UInt64] = [:]
@@ -47,11 +47,11 @@ final class RunDirectoryView {
     private var displaced: [UInt64: SystemText] = [:]
     /// When to repair the view after a process on the host has started deleting it. The delay lets the deletion finish.
     private var repairAt: MonotonicTime?
-    /// When to recheck an SQLite journal that hasn't been propagated yet (`RunDatabaseFile`); nil if there is none.
+    /// When to recheck an SQLite journal that hasn't been propagated yet (`SQLiteCompanionFile`); nil if there is none.
     private var journalsDueAt: MonotonicTime?
     /// Until this time, entries missing from the view are restored, instead of being deleted from the host.
     private var distrustedUntil = MonotonicTime(nanoseconds: 0)
-    /// The detached mount of a new hard-linked view. `apply` attaches it, followed by the mounts in `pending`.
+    /// The detached mount of a new hard-linked view. `attachPendingMounts` attaches it, followed by the mounts in `pending`.
     private var pendingView: Int32?
     private var pending: [(name: SystemText, tree: Int32)] = []
 
@@ -80,7 +80,7 @@ final class RunDirectoryView {
     /// The path of the view's backing directory, or nil if the workload's entries aren't propagated to the host.
     var backingPath: String? { store?.entriesPath }
 
-    /// The time at which `prepare` must run again even if nothing changes, or nil.
+    /// The time at which `synchronize` must run again even if nothing changes, or nil.
     var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt ?? journalsDueAt }
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
@@ -90,8 +90,8 @@ final class RunDirectoryView {
 
     // MARK: Synchronizing in the host's mount namespace
 
-    /// Synchronizes the view with the host's directory, and queues the mounts for `apply`. `hidden` holds the real paths to hide.
-    func prepare(hiding hidden: Set<String>) throws(LaunchFailure) {
+    /// Synchronizes the view with the host's directory, and queues the mounts for `attachPendingMounts`. `hidden` holds the real paths to hide.
+    func synchronize(hiding hidden: Set<String>) throws(LaunchFailure) {
         let now = MonotonicTime.current()
         if let repairAt, now < repairAt { return }
         // Clear the deadlines first, so that a failure below doesn't leave an expired one that makes init spin.
@@ -100,27 +100,30 @@ final class RunDirectoryView {
         journalsDueAt = nil
         let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
-        reopen()
+        reopenBackingDirectory()
         if directory < 0, store != nil, !isRepairing { return scheduleRepair(at: now) }
-        if directory < 0 { try makeDirectory(mode: RunFile(host)?.mode ?? 0o755) }
+        if directory < 0 { try createBackingDirectory(mode: RunFileStatus(host)?.mode ?? 0o755) }
         if isRepairing { store?.restoreSentinelFiles() }
-        let hosts: [SystemText: UInt64] = try RunDirectory.list(host, called: path)
-        let views: [SystemText: UInt64] = try RunDirectory.list(directory, called: path).mapValues(viewInode)
-        if let store, !isRepairing, !store.hasSentinelFiles || hasLostDirectory(hosts, views, host: host) {
+        let hosts: [SystemText: UInt64] = try RunDirectoryEntries.inodesByName(host, called: path)
+        let views: [SystemText: UInt64] = try RunDirectoryEntries.inodesByName(directory, called: path)
+            .mapValues(taggedInodeNumber)
+        if let store, !isRepairing,
+            !store.hasSentinelFiles || isHostDirectoryMissing(hosts, views, host: host)
+        {
             return scheduleRepair(at: now)
         }
         let update = UpdateContext(
-            host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+            host: host, hidden: hidden, viewModified: RunFileStatus(directory)?.modified ?? 0)
         gate.readEvents()
         linkCounts.setHostInodes(hosts.values)
-        if store != nil { reportRenames(hosts, views) }
+        if store != nil { warnAboutRenames(hosts, views) }
         for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.cString) != mount {
             entries[name]?.host = nil
             hostMounts[name] = nil
         }
         for name in Set(hosts.keys).union(views.keys).union(entries.keys) {
-            let current = RunEntry(host: hosts[name], view: views[name])
-            if !handleLinkCountLock(name, current, update, at: now) { reconcile(name, current, update) }
+            let current = RunEntryInodes(host: hosts[name], view: views[name])
+            if !handleMultiplyLinkedFile(name, current, update, at: now) { reconcile(name, current, update) }
         }
     }
 
@@ -128,34 +131,35 @@ final class RunDirectoryView {
     ///
     /// - Returns: false if another process's file has taken the name.
     func allowsOpen(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
-        if RunDatabaseFile(name)?.isJournal == false,
-            RunDatabaseFile(name)?.hasDatabase(in: directory) == true
+        if SQLiteCompanionFile(name)?.isJournal == false,
+            SQLiteCompanionFile(name)?.hasDatabase(in: directory) == true
         {
             notices.warnOnce(.writeAheadLog, about: name, in: path)
         }
-        guard isGated, let inode = RunFile(descriptor)?.inode, entries[name]?.view != inode else {
+        guard isGated, let inode = RunFileStatus(descriptor)?.inode, entries[name]?.view != inode else {
             return true
         }
-        if RunFile(name.cString, in: directory)?.inode == inode,
+        if RunFileStatus(name.cString, in: directory)?.inode == inode,
             case let host = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), host >= 0
         {
             defer { close(host) }
             let update = UpdateContext(
-                host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+                host: host, hidden: hidden, viewModified: RunFileStatus(directory)?.modified ?? 0)
             // Try twice, in case the host's entry changes during the first attempt.
-            for _ in 0..<2 where RunFile(name.cString, in: directory)?.inode == inode {
+            for _ in 0..<2 where RunFileStatus(name.cString, in: directory)?.inode == inode {
                 reconcile(
-                    name, RunEntry(host: RunFile(name.cString, in: host)?.inode, view: inode), update)
+                    name, RunEntryInodes(host: RunFileStatus(name.cString, in: host)?.inode, view: inode),
+                    update)
             }
         }
         // Check the link count too, because the file system may reuse the inode number of a deleted file.
-        guard let lost = displaced[inode], RunFile(descriptor)?.linkCount == 0 else { return true }
+        guard let lost = displaced[inode], RunFileStatus(descriptor)?.linkCount == 0 else { return true }
         notices.warnOnce(.refusedOpen, about: lost, in: path)
         return false
     }
 
     /// Warns if the workload has given a new name to another process's file.
-    private func reportRenames(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64]) {
+    private func warnAboutRenames(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64]) {
         let foreign = Set(inodes.filter { gate.writes[$0] == nil })
         for (name, inode) in views
         where foreign.contains(inode) && hosts[name] != inode && entries[name]?.view != inode {
@@ -164,7 +168,7 @@ final class RunDirectoryView {
     }
 
     /// Reopens the view's backing directory in the current mount namespace, because a hard link can't cross mounts.
-    private func reopen() {
+    private func reopenBackingDirectory() {
         guard let backingPath else { return }
         if directory >= 0 { close(directory) }
         directory = open(backingPath, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
@@ -177,17 +181,19 @@ final class RunDirectoryView {
     }
 
     /// Returns whether a host directory has vanished from the view. A host process deleted it: the workload can't delete mount points.
-    private func hasLostDirectory(_ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64], host: Int32)
+    private func isHostDirectoryMissing(
+        _ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64], host: Int32
+    )
         -> Bool
     {
         entries.contains { name, last in
             last.view != nil && views[name] == nil && hosts[name] != nil
-                && RunFile(name.cString, in: host)?.isDirectory == true
+                && RunFileStatus(name.cString, in: host)?.isDirectory == true
         }
     }
 
     /// Creates the view's backing directory, initially or to replace one that was deleted.
-    private func makeDirectory(mode: mode_t) throws(LaunchFailure) {
+    private func createBackingDirectory(mode: mode_t) throws(LaunchFailure) {
         // `distrustedUntil` stays in force, because a slow deletion may continue in the new directory.
         (entries, hostMounts) = ([:], [:])
         // Drop the old store first, so that it releases its lock.
@@ -201,37 +207,37 @@ final class RunDirectoryView {
                 return
             }
         }
-        reopen()
+        reopenBackingDirectory()
         try checked(directory, "cannot create a directory in \(RunViewStore.path)")
-        isGated = gate.watch(directory)
+        isGated = gate.startIntercepting(directory)
         pendingView = try checked(
             mesh_open_entry_tree(directory, "."), "cannot bind-mount the view of \(path)")
     }
 
     /// Returns `inode`, with the top bit set if the view is a tmpfs, so that it never equals an inode number of the host.
-    private func viewInode(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
+    private func taggedInodeNumber(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
 
     // MARK: Synchronizing a single entry
 
-    private func reconcile(_ name: SystemText, _ current: RunEntry, _ update: UpdateContext) {
-        let last: RunEntry = entries[name] ?? RunEntry()
+    private func reconcile(_ name: SystemText, _ current: RunEntryInodes, _ update: UpdateContext) {
+        let last: RunEntryInodes = entries[name] ?? RunEntryInodes()
         guard current != last else { return }
         let isHidden: Bool = update.hidden.contains("\(path)/\(name)")
-        var action: RunEntry.Action = current.action(since: last)
+        var action: RunEntryInodes.SyncAction = current.syncAction(since: last)
         let written: FileTime? =
-            action == .withdraw ? RunFile(name.cString, in: update.host)?.modified : nil
+            action == .withdraw ? RunFileStatus(name.cString, in: update.host)?.modified : nil
         if action == .withdraw || action == .export {
             guard store != nil, !isHidden else { return record(current, of: name) }
             if mustKeepHostEntry(name, current, update) { action = .show }
         }
-        if action == .show || action == .export, isLiveJournal(name, current, action, update) {
-            journalsDueAt = MonotonicTime.current() + RunDatabaseFile.recheckInterval
+        if action == .show || action == .export, isSQLiteJournalInUse(name, current, action, update) {
+            journalsDueAt = MonotonicTime.current() + SQLiteCompanionFile.recheckInterval
             return
         }
         // Defer this entry if too many mounts are pending. Attaching them triggers another update, which handles the rest.
         if action == .show, isAttached, pending.count >= RunDirectoryView.pendingMaximum, !isHidden { return }
         // A nil result means that the entry changed again. The old record then stays, and the new change triggers another update.
-        let result: RunEntry? =
+        let result: RunEntryInodes? =
             switch action {
             case .none: current
             case .show: importFromHost(name, current, since: last, from: update.host, isHidden: isHidden)
@@ -245,21 +251,22 @@ final class RunDirectoryView {
     }
 
     /// Returns whether `name` is an SQLite journal in use: its database is locked, or the journal has just changed.
-    private func isLiveJournal(
-        _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: UpdateContext
+    private func isSQLiteJournalInUse(
+        _ name: SystemText, _ current: RunEntryInodes, _ action: RunEntryInodes.SyncAction,
+        _ update: UpdateContext
     ) -> Bool {
-        guard let file = RunDatabaseFile(name), file.isJournal else { return false }
+        guard let file = SQLiteCompanionFile(name), file.isJournal else { return false }
         let (side, inode) = action == .show ? (update.host, current.host) : (directory, current.view)
-        return file.isDatabaseLocked(in: update.host) || RunFile(name.cString, in: side)?.inode != inode
+        return file.isDatabaseLocked(in: update.host) || RunFileStatus(name.cString, in: side)?.inode != inode
     }
 
-    /// Delays or bind-mounts a host file if a hard link would break a lock that is based on its link count (`RunLinkCounts`).
+    /// Delays or bind-mounts a host file if a hard link would break a lock that is based on its link count (`LinkCountLockTracker`).
     ///
     /// - Returns: false if the entry should be reconciled as usual.
-    private func handleLinkCountLock(
-        _ name: SystemText, _ current: RunEntry, _ update: UpdateContext, at now: MonotonicTime
+    private func handleMultiplyLinkedFile(
+        _ name: SystemText, _ current: RunEntryInodes, _ update: UpdateContext, at now: MonotonicTime
     ) -> Bool {
-        let last: RunEntry = entries[name] ?? RunEntry()
+        let last: RunEntryInodes = entries[name] ?? RunEntryInodes()
         let wasMounted: Bool = linkCounts.mounted.contains(name)
         guard store != nil, isAttached, let inode = current.host, current.view == last.view else {
             linkCounts.mounted.remove(name)
@@ -267,15 +274,17 @@ final class RunDirectoryView {
         }
         let isShared: Bool = linkCounts.hasSeveralNames(inode) && gate.writes[inode] == nil
         guard current.host != last.host || isShared != wasMounted, !update.hidden.contains("\(path)/\(name)"),
-            let file = RunFile(name.cString, in: update.host), file.isRegular, file.inode == inode
+            let file = RunFileStatus(name.cString, in: update.host), file.isRegular, file.inode == inode
         else { return false }
-        switch linkCounts.strategy(for: name, file, at: now) {
+        switch linkCounts.importStrategy(for: name, file, at: now) {
         case .wait: return true
         case .mount where isShared:
             guard pending.count < RunDirectoryView.pendingMaximum else { return true }
             linkCounts.mounted.insert(name)
-            mirror(name, mode: file.mode, from: update.host, isHidden: false)
-            record(RunEntry(host: inode, view: RunFile(name.cString, in: directory)?.inode), of: name)
+            mirrorEntry(name, mode: file.mode, from: update.host, isHidden: false)
+            record(
+                RunEntryInodes(host: inode, view: RunFileStatus(name.cString, in: directory)?.inode), of: name
+            )
             return true
         case .link, .mount:
             if linkCounts.mounted.remove(name) != nil { entries[name]?.host = nil }
@@ -283,14 +292,16 @@ final class RunDirectoryView {
         }
     }
 
-    private func record(_ entry: RunEntry, of name: SystemText) {
-        entries[name] = entry == RunEntry() ? nil : entry
+    private func record(_ entry: RunEntryInodes, of name: SystemText) {
+        entries[name] = entry == RunEntryInodes() ? nil : entry
     }
 
     /// Whether the host's file has to stay, although the workload has removed or replaced it.
-    private func mustKeepHostEntry(_ name: SystemText, _ current: RunEntry, _ update: UpdateContext) -> Bool {
+    private func mustKeepHostEntry(_ name: SystemText, _ current: RunEntryInodes, _ update: UpdateContext)
+        -> Bool
+    {
         let word: [CChar] = name.cString
-        guard current.host != nil, let file = RunFile(word, in: update.host) else { return false }
+        guard current.host != nil, let file = RunFileStatus(word, in: update.host) else { return false }
         if current.view == nil, MonotonicTime.current() < distrustedUntil { return true }
         guard file.inode == current.host, !file.isDirectory else { return false }
         let removal = RunDeletionTimes(
@@ -298,7 +309,7 @@ final class RunDirectoryView {
             ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
         if removal.isFollowedByWrite { return true }
         // Keep a file that another process has locked, because waiting processes still find it and treat the lock as valid.
-        guard current.view == nil || RunFile(word, in: directory).map(isBeingOpened) == true,
+        guard current.view == nil || RunFileStatus(word, in: directory).map(isBeingOpened) == true,
             file.lockHolder(word, in: update.host) == .other
         else { return false }
         if current.view == nil { notices.warnOnce(.keptLock, about: name, in: path) }
@@ -306,14 +317,16 @@ final class RunDirectoryView {
     }
 
     /// Returns whether `file` was just created in the view and its first open is still blocked by `gate`.
-    private func isBeingOpened(_ file: RunFile) -> Bool {
+    private func isBeingOpened(_ file: RunFileStatus) -> Bool {
         isGated && file.isRegular && file.isEmpty && file.linkCount == 1
             && gate.writes[file.inode] != file.modified
     }
 
-    private func exportToHost(_ name: SystemText, _ current: RunEntry, to host: Int32) -> RunEntry? {
+    private func exportToHost(_ name: SystemText, _ current: RunEntryInodes, to host: Int32)
+        -> RunEntryInodes?
+    {
         let word: [CChar] = name.cString
-        guard let file = RunFile(word, in: directory), file.inode == current.view, let store else {
+        guard let file = RunFileStatus(word, in: directory), file.inode == current.view, let store else {
             return nil
         }
         guard !file.isDirectory else {
@@ -322,7 +335,7 @@ final class RunDirectoryView {
         }
         if file.linkCount > 1,
             entries.contains(where: {
-                $1.view == file.inode && RunFile($0.cString, in: directory)?.inode == file.inode
+                $1.view == file.inode && RunFileStatus($0.cString, in: directory)?.inode == file.inode
             })
         {
             notices.warnOnce(.secondName, about: name, in: path)
@@ -333,21 +346,21 @@ final class RunDirectoryView {
         case .linked:
             gate.writes[file.inode] = file.modified
             // The workload may have replaced the entry just before the link.
-            let isSame: Bool = RunFile(word, in: directory)?.inode == file.inode
-            let inode: UInt64 = isSame ? file.inode : RunFile(word, in: host)?.inode ?? file.inode
-            return RunEntry(host: inode, view: inode)
+            let isSame: Bool = RunFileStatus(word, in: directory)?.inode == file.inode
+            let inode: UInt64 = isSame ? file.inode : RunFileStatus(word, in: host)?.inode ?? file.inode
+            return RunEntryInodes(host: inode, view: inode)
         }
     }
 
     private func removeFromHost(
-        _ name: SystemText, _ current: RunEntry, from host: Int32, lastWritten: FileTime?
+        _ name: SystemText, _ current: RunEntryInodes, from host: Int32, lastWritten: FileTime?
     )
-        -> RunEntry?
+        -> RunEntryInodes?
     {
         let word: [CChar] = name.cString
-        guard RunFile(word, in: directory) == nil, errno == ENOENT, let store else { return nil }
-        guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
-            return RunFile(word, in: host) == nil ? RunEntry() : nil
+        guard RunFileStatus(word, in: directory) == nil, errno == ENOENT, let store else { return nil }
+        guard let file = RunFileStatus(word, in: host), file.inode == current.host, !file.isDirectory else {
+            return RunFileStatus(word, in: host) == nil ? RunEntryInodes() : nil
         }
         // Keep the file if another process has opened it since the deletion. In a shared /run, it would have created a new file.
         var isInUse: Bool = file.hasOtherWriter(word, in: host)
@@ -356,77 +369,81 @@ final class RunDirectoryView {
             && store.staging.remove(word, in: host, expecting: file.inode) { taken, place in
                 isInUse =
                     taken.hasOtherWriter(place, in: AT_FDCWD)
-                    || hasOtherWrite(at: place, since: lastWritten)
+                    || wasWrittenByOtherProcess(at: place, since: lastWritten)
                 return !isInUse
             }
-        guard isInUse else { return isRemoved ? RunEntry() : nil }
+        guard isInUse else { return isRemoved ? RunEntryInodes() : nil }
         notices.warnOnce(.keptOpen, about: name, in: path)
         return importFromHost(name, current, since: current, from: host, isHidden: false)
     }
 
-    private func hasOtherWrite(at place: [CChar], since lastWritten: FileTime?) -> Bool {
-        guard let file = RunFile(place, in: AT_FDCWD), file.modified != lastWritten, !file.isOpenInWorkload
+    private func wasWrittenByOtherProcess(at place: [CChar], since lastWritten: FileTime?) -> Bool {
+        guard let file = RunFileStatus(place, in: AT_FDCWD), file.modified != lastWritten,
+            !file.isOpenInWorkload
         else { return false }
         gate.readEvents()
-        return gate.writes[file.inode] != RunFile(place, in: AT_FDCWD)?.modified
+        return gate.writes[file.inode] != RunFileStatus(place, in: AT_FDCWD)?.modified
     }
 
-    private func removeFromView(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
+    private func removeFromView(_ name: SystemText, _ current: RunEntryInodes) -> RunEntryInodes? {
         let word: [CChar] = name.cString
         hostMounts[name] = nil
-        guard let store, RunFile(word, in: directory)?.isDirectory == false else {
+        guard let store, RunFileStatus(word, in: directory)?.isDirectory == false else {
             let isRemoved: Bool =
                 unlinkat(directory, word, 0) == 0 || unlinkat(directory, word, AT_REMOVEDIR) == 0
-            return isRemoved ? RunEntry() : current
+            return isRemoved ? RunEntryInodes() : current
         }
         let isRemoved: Bool = store.staging.remove(word, in: directory, expecting: current.view) {
-            reportLock(on: $0, at: $1, named: name)
+            warnIfLockedByWorkload(on: $0, at: $1, named: name)
             return true
         }
-        return isRemoved ? RunEntry() : nil
+        return isRemoved ? RunEntryInodes() : nil
     }
 
-    private func reportLock(on file: RunFile, at place: [CChar], named name: SystemText) {
+    private func warnIfLockedByWorkload(on file: RunFileStatus, at place: [CChar], named name: SystemText) {
         if file.lockHolder(place, in: AT_FDCWD) == .workload {
             notices.warnOnce(.removedLock, about: name, in: path)
         }
     }
 
     private func importFromHost(
-        _ name: SystemText, _ current: RunEntry, since last: RunEntry, from host: Int32, isHidden: Bool
+        _ name: SystemText, _ current: RunEntryInodes, since last: RunEntryInodes, from host: Int32,
+        isHidden: Bool
     )
-        -> RunEntry?
+        -> RunEntryInodes?
     {
         let word: [CChar] = name.cString
-        let file: RunFile? = RunFile(word, in: host)
+        let file: RunFileStatus? = RunFileStatus(word, in: host)
         guard file != nil || errno != ENOENT else { return nil }
-        let own: RunFile? = current.view == last.view ? nil : RunFile(word, in: directory)
+        let own: RunFileStatus? = current.view == last.view ? nil : RunFileStatus(word, in: directory)
         if let store, let file, !isHidden, !file.isDirectory {
             switch store.staging.link(
                 word, from: host, to: directory, expecting: current.view,
                 isBeingOpened: own.map(isBeingOpened) == true,
-                inspect: { if own == nil { reportLock(on: $0, at: $1, named: name) } })
+                inspect: { if own == nil { warnIfLockedByWorkload(on: $0, at: $1, named: name) } })
             {
             case .taken: return nil
-            case .impossible: if RunFile(word, in: host)?.inode != file.inode { return nil }
+            case .impossible: if RunFileStatus(word, in: host)?.inode != file.inode { return nil }
             case .linked:
                 if let own, own.inode == current.view {
-                    handleDisplacedFile(own, named: name, isNewName: last.view == nil)
+                    handleReplacedWorkloadFile(own, named: name, isNewName: last.view == nil)
                 }
                 hostMounts[name] = nil
                 // The host may have replaced the entry just before the link.
-                let isSame: Bool = RunFile(word, in: host)?.inode == file.inode
-                let inode: UInt64 = isSame ? file.inode : RunFile(word, in: directory)?.inode ?? file.inode
-                return RunEntry(host: inode, view: inode)
+                let isSame: Bool = RunFileStatus(word, in: host)?.inode == file.inode
+                let inode: UInt64 =
+                    isSame ? file.inode : RunFileStatus(word, in: directory)?.inode ?? file.inode
+                return RunEntryInodes(host: inode, view: inode)
             }
         }
         // Assume that an entry that can't be examined, such as another user's FUSE mount, is a directory.
-        mirror(name, mode: file?.mode ?? S_IFDIR | 0o700, from: host, isHidden: isHidden)
-        return RunEntry(host: current.host, view: RunFile(word, in: directory).map { viewInode($0.inode) })
+        mirrorEntry(name, mode: file?.mode ?? S_IFDIR | 0o700, from: host, isHidden: isHidden)
+        return RunEntryInodes(
+            host: current.host, view: RunFileStatus(word, in: directory).map { taggedInodeNumber($0.inode) })
     }
 
     /// Records or reports that a file created by the workload was replaced by the host's file of the same name.
-    private func handleDisplacedFile(_ file: RunFile, named name: SystemText, isNewName: Bool) {
+    private func handleReplacedWorkloadFile(_ file: RunFileStatus, named name: SystemText, isNewName: Bool) {
         if isBeingOpened(file) {
             if displaced.count >= RunDirectoryView.displacedMaximum { displaced = [:] }
             displaced[file.inode] = name
@@ -437,19 +454,19 @@ final class RunDirectoryView {
     }
 
     /// Adds an entry that can't be hard-linked to the view: a copied symlink, a bind mount, or an empty stand-in for a hidden entry.
-    private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
+    private func mirrorEntry(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
         let word: [CChar] = name.cString
         let kind: mode_t = mode & S_IFMT
-        if kind == S_IFLNK { return RunDirectory.copyLink(word, from: host, to: directory) }
+        if kind == S_IFLNK { return RunDirectoryEntries.copyLink(word, from: host, to: directory) }
         // Keep the existing stand-in for a hidden entry, along with any socket that is mounted there.
-        if isHidden, RunFile(word, in: directory)?.isLink == false { return }
+        if isHidden, RunFileStatus(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
         if kind == S_IFDIR {
             // Deleting the old mount point detaches its mounts. A directory that contains the workload's own files is left in place.
             guard isHidden || unlinkat(directory, word, AT_REMOVEDIR) == 0 || errno == ENOENT,
                 mkdirat(directory, word, 0o700) == 0
             else { return }
-            if isHidden { return RunDirectory.setMode(mode, of: word, in: directory) }
+            if isHidden { return RunDirectoryEntries.setMode(mode, of: word, in: directory) }
         } else {
             unlinkat(directory, word, AT_REMOVEDIR)
             guard mknodat(directory, word, S_IFREG, 0) == 0 else { return }
@@ -468,14 +485,14 @@ final class RunDirectoryView {
     /// Attaches the pending mounts.
     ///
     /// - Parameter place: opens the directory that the view is mounted on.
-    func apply(on place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure) {
+    func attachPendingMounts(on place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure) {
         let trees: [(name: SystemText, tree: Int32)] = pending
         pending = []
         defer { for (_, tree) in trees { close(tree) } }
-        if !isAttached { try attachBase(on: try place()) }
+        if !isAttached { try attachBaseTmpfs(on: try place()) }
         if let view = pendingView.take() {
             if mounted != base {
-                MountSetup.detach(mounted)
+                MountSetup.unmountLazily(mounted)
                 close(mounted)
             }
             mounted = view
@@ -490,7 +507,7 @@ final class RunDirectoryView {
         }
     }
 
-    private func attachBase(on place: Int32) throws(LaunchFailure) {
+    private func attachBaseTmpfs(on place: Int32) throws(LaunchFailure) {
         defer { close(place) }
         try MountSetup.attach(base, on: place, called: path, isReadOnly: false)
         (mounted, isAttached) = (base, true)

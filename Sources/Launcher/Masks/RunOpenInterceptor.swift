@@ -30,7 +30,7 @@ final class RunOpenInterceptor {
 
     /// Returns a descriptor for file events. Returns -1 if the launcher isn't root, the workload doesn't see the host's /run, or
     /// the kernel refuses. Must be called before entering a user namespace.
-    static func makeDescriptor(for plan: LaunchPlan) -> Int32 {
+    static func openFileEventsDescriptor(for plan: LaunchPlan) -> Int32 {
         let images: [ImagePlan?] = [plan.image] + plan.parts.map(\.image)
         let seesRun: Bool = images.contains { image in
             image?.volumes.contains { volume in
@@ -43,7 +43,9 @@ final class RunOpenInterceptor {
 
     /// Starts intercepting opens in `directory`, and returns whether that succeeded. Init itself must not open files through that
     /// directory.
-    func watch(_ directory: Int32) -> Bool { descriptor >= 0 && mesh_watch_files(descriptor, directory) == 0 }
+    func startIntercepting(_ directory: Int32) -> Bool {
+        descriptor >= 0 && mesh_watch_files(descriptor, directory) == 0
+    }
 
     /// Reads the kernel's events.
     func readEvents() {
@@ -54,7 +56,7 @@ final class RunOpenInterceptor {
                 opens.append(event.file)
                 continue
             }
-            if let file = RunFile(event.file) { writes[file.inode] = file.modified }
+            if let file = RunFileStatus(event.file) { writes[file.inode] = file.modified }
             close(event.file)
         }
     }
@@ -62,7 +64,7 @@ final class RunOpenInterceptor {
     /// Allows or denies all pending opens.
     ///
     /// - Parameter admits: returns whether to allow an open, given the file's descriptor and name.
-    func answerOpens(_ admits: (Int32, SystemText) -> Bool) {
+    func allowOrDenyPendingOpens(_ admits: (Int32, SystemText) -> Bool) {
         readEvents()
         while !opens.isEmpty {
             let file: Int32 = opens.removeFirst()

@@ -2,7 +2,7 @@
 //
 //   /run/mesh-views/NAME/run      the view's entries
 //                        0, z1…   sentinel files (marks)
-//                        new      the staging path of `RunStaging`
+//                        new      the staging path of `AtomicEntryEditor`
 //
 // An entry that disappears from the view is treated as deleted by the workload, and is then deleted from the host too. That must
 // not happen if someone on the host deletes this directory. The sentinel files detect this: a recursive deletion reaches one of
@@ -17,7 +17,7 @@ final class RunViewStore {
     static let path: String = "/run/mesh-views"
 
     let entriesPath: String
-    let staging: RunStaging
+    let staging: AtomicEntryEditor
 
     private let top: String
     private let lock: Int32
@@ -27,15 +27,17 @@ final class RunViewStore {
     /// to /run.
     init?(_ name: String, mode: mode_t) {
         mkdir(RunViewStore.path, 0o700)
-        guard Directory.isPrivate(RunViewStore.path), let gate = RunViewStore.lock(RunViewStore.path, LOCK_SH)
+        guard Directory.isPrivate(RunViewStore.path),
+            let gate = RunViewStore.openAndLockDirectory(RunViewStore.path, LOCK_SH)
         else { return nil }
         defer { close(gate) }
         top = "\(RunViewStore.path)/\(name)"
-        guard mkdir(top, 0o700) == 0 || errno == EEXIST, let lock = RunViewStore.lock(top, LOCK_EX | LOCK_NB)
+        guard mkdir(top, 0o700) == 0 || errno == EEXIST,
+            let lock = RunViewStore.openAndLockDirectory(top, LOCK_EX | LOCK_NB)
         else { return nil }
         self.lock = lock
         entriesPath = top + "/run"
-        staging = RunStaging(top + "/new")
+        staging = AtomicEntryEditor(top + "/new")
         guard mkdir(entriesPath, 0o700) == 0 else { return nil }
         chmod(entriesPath, mode & 0o7777)
         restoreSentinelFiles()
@@ -52,12 +54,12 @@ final class RunViewStore {
         for number in 0..<64 where number == 0 || isListedFirst("run") {
             let name: String = number == 0 ? "0" : "z\(number)"
             if mknod("\(top)/\(name)", S_IFREG | 0o600, 0) == 0 { marks.append(name) }
-            if number == 1, isListedFirst("run") { makeEntriesNewest() }
+            if number == 1, isListedFirst("run") { moveViewToEndOfListing() }
         }
     }
 
     /// Renames the `run` directory away and back, so that it is listed last on a file system that lists the oldest entry first.
-    private func makeEntriesNewest() {
+    private func moveViewToEndOfListing() {
         let other: String = top + "/renewed"
         if rename(entriesPath, other) == 0 { rename(other, entriesPath) }
     }
@@ -72,23 +74,25 @@ final class RunViewStore {
         return false
     }
 
-    static func prefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
+    static func viewNamePrefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
 
     /// Deletes the views left by killed launches. This doesn't reach the host directories that were mounted inside a view,
     /// because those mounts don't exist in this process's mount namespace.
-    static func removeAbandoned() {
+    static func removeAbandonedViews() {
         // Skip the cleanup while another launch is creating a view, which isn't locked yet. A later launch cleans up instead.
-        guard Directory.isPrivate(path), let gate = lock(path, LOCK_EX | LOCK_NB) else { return }
+        guard Directory.isPrivate(path), let gate = openAndLockDirectory(path, LOCK_EX | LOCK_NB) else {
+            return
+        }
         defer { close(gate) }
-        removeUnlocked(prefix: "")
+        removeUnlockedViews(prefix: "")
     }
 
     /// Deletes the views of `instance`. Call this after the launch's init process has exited.
-    static func remove(of instance: InstanceID) {
-        if Directory.isPrivate(path) { removeUnlocked(prefix: prefix(of: instance)) }
+    static func removeViews(of instance: InstanceID) {
+        if Directory.isPrivate(path) { removeUnlockedViews(prefix: viewNamePrefix(of: instance)) }
     }
 
-    private static func removeUnlocked(prefix: String) {
+    private static func removeUnlockedViews(prefix: String) {
         // Release 0.4 creates temporary hard links next to the view's directory, under a name with this suffix.
         let suffix: String = ".new"
         for name in FileBytes.entryNames(inDirectory: path)
@@ -99,7 +103,7 @@ final class RunViewStore {
         }
     }
 
-    private static func lock(_ path: String, _ kind: Int32) -> Int32? {
+    private static func openAndLockDirectory(_ path: String, _ kind: Int32) -> Int32? {
         let directory: Int32 = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         guard directory >= 0 else { return nil }
         if flock(directory, kind) == 0 { return directory }

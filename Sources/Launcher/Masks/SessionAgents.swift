@@ -20,7 +20,7 @@ package struct SessionAgent: Equatable, Sendable {
 }
 
 extension MaskPlan {
-    mutating func addAgents(_ configuration: WorkloadConfiguration, account: Account) {
+    mutating func addSSHAndGPGAgents(_ configuration: WorkloadConfiguration, account: UnixAccount) {
         guard configuration.images.isEmpty, !IdentityPattern.meshOwn.matches(configuration.workload) else {
             return
         }
@@ -31,7 +31,7 @@ extension MaskPlan {
             [gnupg]
             + FileBytes.entryNames(inDirectory: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
         let candidates =
-            (Directories.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
+            (Directories.environmentVariable("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }
         for (name, candidate) in candidates {
             var status = stat()
@@ -50,7 +50,7 @@ extension MaskPlan {
 }
 
 /// The dummy sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
-struct AgentPlaceholders {
+struct DummyAgentSockets {
     /// The hidden agents, keyed by listening socket, each with a descriptor of the socket's directory.
     private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 

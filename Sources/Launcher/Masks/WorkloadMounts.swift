@@ -28,41 +28,41 @@ final class WorkloadMounts {
         try MountSetup.makeMountsSlaves()
         for memory in plan.sharedMemory { try MountSetup.mountTmpfs(at: memory.path, bytes: memory.bytes) }
         if let image = plan.image { try ImageMounts.isolateHostNameAndIPC(of: image) }
-        try MountSetup.mountProc { ProcessIDs.setNextPID(launcher: plan.launcher) }
+        try MountSetup.mountProc { ProgramPIDChooser.setNextPID(launcher: plan.launcher) }
         hasOwnDevices = MountSetup.mountSysfs()
-        outer = try ProgramNamespace.openCurrent("mnt")
+        outer = try ProgramPIDNamespace.openCurrentNamespace("mnt")
         for part in plan.parts {
-            do throws(LaunchFailure) { try makeTree(of: part.image) } catch {
+            do throws(LaunchFailure) { try buildMountTree(of: part.image) } catch {
                 throw LaunchFailure("\(part.name): \(error.what)", fix: error.fix)
             }
-            parts.append(try ProgramNamespace.openCurrent("mnt"))
-            try MountSetup.enter(outer)
+            parts.append(try ProgramPIDNamespace.openCurrentNamespace("mnt"))
+            try MountSetup.enterMountNamespace(outer)
         }
-        try makeTree(of: plan.image)
+        try buildMountTree(of: plan.image)
     }
 
-    private func makeTree(of image: ImagePlan?) throws(LaunchFailure) {
+    private func buildMountTree(of image: ImagePlan?) throws(LaunchFailure) {
         try MountSetup.unshareMountNamespace()
         let count: Int = trees.count
         if let image {
-            try ImageMounts(image: image, mounts: self).apply()
+            try ImageMounts(image: image, mounts: self).buildRootFileSystem()
         } else {
             // Create /etc/resolv.conf if the host lacks it, because the workload's version needs a mount point.
             if !Directories.isLink("/etc/resolv.conf") {
                 _ = try MountSetup.fileMountPoint(for: "/etc/resolv.conf")
             }
-            try prepareTree(of: "/", access: .following).start(
+            try prepareMaskedTree(of: "/", access: .following).attachInitialMounts(
                 at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "cannot open /"))
         }
         if trees.count > count { try MountSetup.makeMountsShared() }
     }
 
     /// Prepares the masks for the host directory `source`. Must be called while the host's files are still visible.
-    func prepareTree(of source: String, access: MaskedTree.Access) throws(LaunchFailure) -> MaskedTree {
+    func prepareMaskedTree(of source: String, access: MaskedTree.Access) throws(LaunchFailure) -> MaskedTree {
         let tree = MaskedTree(
             source, access: access, plan.masks,
-            name: RunViewStore.prefix(of: plan.instance) + "\(trees.count)", gate: gate)
-        try tree.prepare(plan.masks)
+            name: RunViewStore.viewNamePrefix(of: plan.instance) + "\(trees.count)", gate: gate)
+        try tree.prepareMounts(plan.masks)
         trees.append(tree)
         return tree
     }

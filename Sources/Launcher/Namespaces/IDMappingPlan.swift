@@ -22,7 +22,7 @@ package struct IDMappingPlan: Equatable, Sendable {
     }
 
     /// Specifies which process writes the ID maps of the outer user namespace.
-    package enum Writer: Equatable, Sendable {
+    package enum MapWriter: Equatable, Sendable {
         /// An unprivileged launcher, which can map only its own ID.
         case anybody
         /// A launcher that runs as root.
@@ -33,7 +33,7 @@ package struct IDMappingPlan: Equatable, Sendable {
 
     package var users: [Extent]
     package var groups: [Extent]
-    package var writer: Writer
+    package var writer: MapWriter
     /// The user ID map of the inner namespace (B). Its `outside` values are IDs in the outer namespace (A).
     package var innerUsers: [Extent]
     package var innerGroups: [Extent]
@@ -51,27 +51,28 @@ package struct IDMappingPlan: Equatable, Sendable {
     /// - Parameters:
     ///   - users: the launcher's /proc/self/uid_map.
     ///   - groups: the launcher's /proc/self/gid_map.
-    package static func wholeRange(users: [Extent], groups: [Extent]) -> IDMappingPlan {
-        func same(_ extents: [Extent]) -> [Extent] {
+    package static func mappingAllIDs(users: [Extent], groups: [Extent]) -> IDMappingPlan {
+        func identityMapped(_ extents: [Extent]) -> [Extent] {
             extents.map { Extent($0.inside, $0.inside, $0.count) }
         }
         return IDMappingPlan(
-            users: same(users), groups: same(groups), writer: .launcher, innerUsers: same(users),
-            innerGroups: same(groups), isKept: false)
+            users: identityMapped(users), groups: identityMapped(groups), writer: .launcher,
+            innerUsers: identityMapped(users),
+            innerGroups: identityMapped(groups), isKept: false)
     }
 
-    package static func subordinate(
+    package static func mappingSubordinateIDs(
         user: UInt32, group: UInt32, userRanges: [SubordinateRange], groupRanges: [SubordinateRange]
     ) -> IDMappingPlan {
-        let users = extents(own: user, userRanges)
-        let groups = extents(own: group, groupRanges)
+        let users = extents(ownID: user, userRanges)
+        let groups = extents(ownID: group, groupRanges)
         return IDMappingPlan(
             users: users, groups: groups, writer: .subordinate,
             innerUsers: users.map { Extent($0.inside, $0.inside, $0.count) },
             innerGroups: groups.map { Extent($0.inside, $0.inside, $0.count) }, isKept: false)
     }
 
-    private static func extents(own: UInt32, _ ranges: [SubordinateRange]) -> [Extent] {
+    private static func extents(ownID own: UInt32, _ ranges: [SubordinateRange]) -> [Extent] {
         var extents = [Extent(0, own, 1)]
         var next: UInt32 = 1
         for range in ranges {
@@ -96,7 +97,7 @@ package struct IDMappingPlan: Equatable, Sendable {
     }
 
     /// Parses a uid_map or gid_map file. Returns nil if it is empty or malformed.
-    package static func extents(_ text: String) -> [Extent]? {
+    package static func parseMapFile(_ text: String) -> [Extent]? {
         var extents: [Extent] = []
         for line in text.split(separator: "\n") {
             let numbers = line.split(separator: " ").map { UInt32($0) }

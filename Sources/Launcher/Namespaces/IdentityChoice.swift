@@ -7,13 +7,13 @@ import Workloads
 extension IDMappingPlan {
     /// Returns the ID mapping that the `user` setting requires when the launcher runs as `account`.
     static func choose(
-        _ user: WorkloadConfiguration.User, account: Account
+        _ user: WorkloadConfiguration.User, account: UnixAccount
     ) throws(LaunchFailure) -> IDMappingPlan {
         let isRoot = account.userID == 0
         switch user {
-        case .automatic: return isRoot ? try wholeRange() : keepingCallerIDs(account)
+        case .automatic: return isRoot ? try mappingAllIDs() : keepingCallerIDs(account)
         case .keep: return keepingCallerIDs(account)
-        case .root: return isRoot ? try wholeRange() : try subordinate(account)
+        case .root: return isRoot ? try mappingAllIDs() : try mappingSubordinateIDs(account)
         case .named(let name):
             // A root launcher has already switched to the named user, so any other account is an error.
             guard name == account.name else {
@@ -29,24 +29,26 @@ extension IDMappingPlan {
     ///
     /// - Parameter hasOneOwner: whether the image was unpacked without subordinate IDs, so that one user owns all its files.
     static func forImage(
-        _ account: Account, user: ImageUser, hasOneOwner: Bool
+        _ account: UnixAccount, user: ImageUser, hasOneOwner: Bool
     ) throws(LaunchFailure) -> IDMappingPlan {
-        if account.userID == 0 { return try wholeRange() }
-        guard hasOneOwner else { return try subordinate(account) }
-        return singleID(account, as: user.userID, group: user.groupID)
+        if account.userID == 0 { return try mappingAllIDs() }
+        guard hasOneOwner else { return try mappingSubordinateIDs(account) }
+        return mappingSingleID(account, as: user.userID, group: user.groupID)
     }
 
     /// Returns the ID mapping for working with images' files, which includes all IDs available to `account`.
-    static func forImageFiles(_ account: Account) throws(LaunchFailure) -> IDMappingPlan {
-        if account.userID == 0 { return try wholeRange() }
+    static func forImageFiles(_ account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan {
+        if account.userID == 0 { return try mappingAllIDs() }
         let hasMapper = ["newuidmap", "newgidmap"].allSatisfy {
             if case .found = ExecutableLocator.search(SystemText($0)) { true } else { false }
         }
-        let plan = hasMapper ? try? subordinate(account) : nil
-        return plan ?? singleID(account, as: 0, group: 0)
+        let plan = hasMapper ? try? mappingSubordinateIDs(account) : nil
+        return plan ?? mappingSingleID(account, as: 0, group: 0)
     }
 
-    private static func singleID(_ account: Account, as user: UInt32, group: UInt32) -> IDMappingPlan {
+    private static func mappingSingleID(_ account: UnixAccount, as user: UInt32, group: UInt32)
+        -> IDMappingPlan
+    {
         var plan = keepingCallerIDs(user: account.userID, group: account.groupID)
         plan.innerUsers = [Extent(user, 0, 1)]
         plan.innerGroups = [Extent(group, 0, 1)]
@@ -54,18 +56,18 @@ extension IDMappingPlan {
         return plan
     }
 
-    private static func keepingCallerIDs(_ account: Account) -> IDMappingPlan {
+    private static func keepingCallerIDs(_ account: UnixAccount) -> IDMappingPlan {
         keepingCallerIDs(user: account.userID, group: account.groupID)
     }
 
-    private static func wholeRange() throws(LaunchFailure) -> IDMappingPlan {
-        guard let users = FileBytes.readText("/proc/self/uid_map").flatMap({ extents($0) }),
-            let groups = FileBytes.readText("/proc/self/gid_map").flatMap({ extents($0) })
+    private static func mappingAllIDs() throws(LaunchFailure) -> IDMappingPlan {
+        guard let users = FileBytes.readText("/proc/self/uid_map").flatMap({ parseMapFile($0) }),
+            let groups = FileBytes.readText("/proc/self/gid_map").flatMap({ parseMapFile($0) })
         else { throw LaunchFailure("cannot read /proc/self/uid_map", fix: "mount /proc") }
-        return wholeRange(users: users, groups: groups)
+        return mappingAllIDs(users: users, groups: groups)
     }
 
-    private static func subordinate(_ account: Account) throws(LaunchFailure) -> IDMappingPlan {
+    private static func mappingSubordinateIDs(_ account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan {
         func ranges(_ path: String) throws(LaunchFailure) -> [SubordinateRange] {
             let ranges = SubordinateRange.parse(
                 FileBytes.readText(path) ?? "", name: account.name, userID: account.userID)
@@ -76,7 +78,7 @@ extension IDMappingPlan {
             }
             return ranges
         }
-        return subordinate(
+        return mappingSubordinateIDs(
             user: account.userID, group: account.groupID, userRanges: try ranges("/etc/subuid"),
             groupRanges: try ranges("/etc/subgid"))
     }

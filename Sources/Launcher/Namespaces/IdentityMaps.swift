@@ -9,28 +9,31 @@ extension IDMappingPlan {
         switch writer {
         case .anybody, .launcher:
             // A non-root user may write gid_map only after setgroups(2) has been disabled.
-            if writer == .anybody { try IDMappingPlan.set("/proc/\(process)/setgroups", to: "deny") }
-            try IDMappingPlan.set("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(users))
-            try IDMappingPlan.set("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(groups))
+            if writer == .anybody {
+                try IDMappingPlan.writeProcFile("/proc/\(process)/setgroups", to: "deny")
+            }
+            try IDMappingPlan.writeProcFile("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(users))
+            try IDMappingPlan.writeProcFile("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(groups))
         case .subordinate:
-            try IDMappingPlan.runMapper("newuidmap", process, users)
-            try IDMappingPlan.runMapper("newgidmap", process, groups)
+            try IDMappingPlan.runIDMapProgram("newuidmap", process, users)
+            try IDMappingPlan.runIDMapProgram("newgidmap", process, groups)
         }
     }
 
     /// Writes the ID maps of the inner user namespace (B). The calling process must be in the outer namespace (A), with its
     /// capabilities.
     func writeInnerMaps(_ process: pid_t) throws(LaunchFailure) {
-        try IDMappingPlan.set("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
-        try IDMappingPlan.set("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(innerGroups))
+        try IDMappingPlan.writeProcFile("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
+        try IDMappingPlan.writeProcFile(
+            "/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(innerGroups))
     }
 
-    private static func set(_ path: String, to value: String) throws(LaunchFailure) {
+    private static func writeProcFile(_ path: String, to value: String) throws(LaunchFailure) {
         guard FileBytes.writeKernelSetting(path, to: value) else {
             let code = errno
             throw LaunchFailure(
                 "cannot write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
-                    + denialText(code),
+                    + errorTextWithSecurityHint(code),
                 fix: HostPlatform.current == .container
                     ? "run the container as a user other than root, or give it the capabilities SETUID, SETGID and SETFCAP"
                         + HostPlatform.container.besideModeSuggestion
@@ -41,7 +44,7 @@ extension IDMappingPlan {
         }
     }
 
-    private static func runMapper(
+    private static func runIDMapProgram(
         _ program: String, _ process: pid_t, _ extents: [Extent]
     ) throws(LaunchFailure) {
         guard case .found(let path) = ExecutableLocator.search(SystemText(program)) else {

@@ -18,7 +18,7 @@ struct NamespaceBuilder {
     let signals: InheritedSignals
     /// The socket to the launcher.
     let channel: Int32
-    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlyLaunch`.
+    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlyLaunchResources`.
     let userNamespace: Int32
     /// Init's end of its socket to the launcher.
     let initChannel: Int32
@@ -30,16 +30,16 @@ struct NamespaceBuilder {
         for descriptor in launcherDescriptors { close(descriptor) }
         mesh_set_parent_death_signal(SIGKILL)
         do throws(LaunchFailure) {
-            try build()
+            try createNetworksAndStartInit()
             _exit(0)
         } catch {
-            report(.failed(error.description))
+            sendToLauncher(.failed(error.description))
             _exit(ExitCode.ownFailure)
         }
     }
 
-    private func build() throws(LaunchFailure) {
-        let fileEvents: Int32 = RunOpenInterceptor.makeDescriptor(for: plan)
+    private func createNetworksAndStartInit() throws(LaunchFailure) {
+        let fileEvents: Int32 = RunOpenInterceptor.openFileEventsDescriptor(for: plan)
         try checked(
             mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace",
             fix: containerAdvice)
@@ -51,33 +51,37 @@ struct NamespaceBuilder {
         let initProcess = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
             "cannot start the workload's init process"
-        ) { ProcessLimits.fix($0) + containerAdvice($0) }
+        ) { ProcessLimits.advice(forErrno: $0) + containerAdvice($0) }
         if initProcess == 0 {
             InitProcess(
                 plan: plan, signals: signals, channel: initChannel, start: startPipe, fileEvents: fileEvents
             ).run()
         }
-        report(.initial(processID: initProcess))
+        sendToLauncher(.initial(processID: initProcess))
     }
 
     private func makeNetworks(_ maker: KernelNetworkMaker) throws(LaunchFailure) {
         var maker = maker
-        let network = try NetworkSetup.make(
-            plan.configuration.datapath, own: plan.ownAddress, pingGroups: plan.identity.pingGroups,
-            hasPortProxy: plan.configuration.hasPortProxy, host: HostSysctls.read(), by: &maker)
+        let network = try NetworkSetup.createNetworks(
+            plan.configuration.datapath, addresses: plan.ownAddress, pingGroups: plan.identity.pingGroups,
+            hasPortProxy: plan.configuration.hasPortProxy, hostSysctls: HostSysctls.read(), using: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
-        guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
+        guard
+            Packet.send(
+                NamespaceBuilderMessage.network(network).encoded(), descriptors: descriptors, to: channel)
         else {
             throw LaunchFailure(
                 "cannot pass the workload's network to the launcher: \(errorText(errno))", fix: "")
         }
         if maker.dials >= 0 {
-            Packet.send(BuilderReport.dials.encoded(), descriptors: [maker.dials], to: channel)
+            Packet.send(NamespaceBuilderMessage.dials.encoded(), descriptors: [maker.dials], to: channel)
         }
         if maker.packets >= 0 {
-            Packet.send(BuilderReport.packets.encoded(), descriptors: [maker.packets], to: channel)
+            Packet.send(NamespaceBuilderMessage.packets.encoded(), descriptors: [maker.packets], to: channel)
         }
     }
 
-    private func report(_ report: BuilderReport) { Packet.send(report.encoded(), to: channel) }
+    private func sendToLauncher(_ report: NamespaceBuilderMessage) {
+        Packet.send(report.encoded(), to: channel)
+    }
 }

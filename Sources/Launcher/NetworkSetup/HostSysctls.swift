@@ -33,7 +33,7 @@ struct HostSysctls {
 
     /// Returns the sysctls to apply in the workload. If the host allows TIME_WAIT reuse, even only on loopback, they are adjusted
     /// so that the workload can also reuse its ports quickly.
-    func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Setting] {
+    func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Sysctl] {
         var values = values
         // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.
         if values[HostSysctls.reuse] == "2" { values[HostSysctls.reuse] = "1" }
@@ -44,7 +44,7 @@ struct HostSysctls {
             values[HostSysctls.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"
         }
         return HostSysctls.paths.compactMap { path in
-            values[path].map { NetworkPlan.Setting(path: "net/" + path, value: $0, isOptional: true) }
+            values[path].map { NetworkPlan.Sysctl(path: "net/" + path, value: $0, isOptional: true) }
         }
     }
 }

@@ -42,7 +42,7 @@ final class KernelNetworkMaker: NetworkMaker {
         }
     }
 
-    func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool {
+    func setSysctl(_ setting: NetworkPlan.Sysctl) throws(LaunchFailure) -> Bool {
         guard !FileBytes.writeKernelSetting("/proc/sys/" + setting.path, to: setting.value) else {
             return true
         }
@@ -59,8 +59,8 @@ final class KernelNetworkMaker: NetworkMaker {
             NetworkPlan.workloadDevice, peer: NetworkPlan.meshDevice, mtu: NetworkPlan.vethMTU,
             peerNamespace: mesh)
         meshNetlink!.cacheIndex(NetworkPlan.meshDevice, index: peerIndex)
-        workloadNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.workloadDevice)
-        meshNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.meshDevice)
+        workloadNetlink!.setMaximumGSOSize(NetworkPlan.vethPacketBytes, on: NetworkPlan.workloadDevice)
+        meshNetlink!.setMaximumGSOSize(NetworkPlan.vethPacketBytes, on: NetworkPlan.meshDevice)
     }
 
     func makeTAP() throws(LaunchFailure) {

@@ -38,7 +38,7 @@ package struct NetworkPlan: Equatable, Sendable {
     package enum Namespace: Hashable, Sendable { case workload, mesh }
 
     /// A sysctl: a file under /proc/sys, which applies to the network namespace of the process that writes it.
-    package struct Setting: Equatable, Sendable {
+    package struct Sysctl: Equatable, Sendable {
         package var path: String
         package var value: String
         /// Whether it is acceptable for the kernel to lack or reject this setting.
@@ -111,10 +111,10 @@ package struct NetworkPlan: Equatable, Sendable {
     ) {
         let source = IPAddress(v4: own.v4)
         steps = [NamespacedStep(space: .workload, step: .up("lo"))]
-        if datapath == .veth { steps += NetworkPlan.veth(source, own.ranges) }
+        if datapath == .veth { steps += NetworkPlan.vethSetupSteps(source, own.ranges) }
         if hasTAP {
             let gateway = IPAddress(v4: own.ranges.own.gateway.number)
-            steps += NetworkPlan.tap(besideVeth: datapath == .veth, source, gateway)
+            steps += NetworkPlan.tapSetupSteps(besideVeth: datapath == .veth, source, gateway)
         }
         if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
         // Add the local routes last, because their source address must already exist. Without an explicit source, a datagram to
@@ -136,10 +136,10 @@ package struct NetworkPlan: Equatable, Sendable {
                 steps.append(NamespacedStep(space: .workload, step: .route(route)))
             }
         }
-        stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6) ?? [] : []
+        stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6SetupSteps) ?? [] : []
     }
 
-    private static func veth(_ own: IPAddress, _ ranges: LaunchAddressRanges) -> [NamespacedStep] {
+    private static func vethSetupSteps(_ own: IPAddress, _ ranges: LaunchAddressRanges) -> [NamespacedStep] {
         var mesh: [Step] = [
             .up("lo"), .address(AddressPrefix(meshGateway), meshDevice), .up(meshDevice),
             .route(Route(destination: AddressPrefix(own), device: meshDevice)),
@@ -174,7 +174,9 @@ package struct NetworkPlan: Equatable, Sendable {
         ]
     }()
 
-    private static func tap(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress) -> [NamespacedStep] {
+    private static func tapSetupSteps(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress)
+        -> [NamespacedStep]
+    {
         let device = tapDevice(besideVeth: besideVeth)
         let all = AddressPrefix(IPAddress(v4: 0), 0)
         let halves = [AddressPrefix(IPAddress(v4: 0), 1), AddressPrefix(IPAddress(v4: 1 << 31), 1)]
@@ -201,7 +203,7 @@ package struct NetworkPlan: Equatable, Sendable {
     }
 
     /// Returns the steps that configure IPv6. They require both ends of the veth pair to be up.
-    private static func ipv6(_ own: IPAddress) -> [NamespacedStep] {
+    private static func ipv6SetupSteps(_ own: IPAddress) -> [NamespacedStep] {
         let network = own.high & ~0xFFFF
         let lower = AddressPrefix(IPAddress(high: network, low: 0), 49)
         let upper = AddressPrefix(IPAddress(high: network | 0x8000, low: 0), 49)
@@ -229,34 +231,34 @@ package struct NetworkPlan: Equatable, Sendable {
     /// Returns the sysctls to set in a network namespace before any device is created in it.
     ///
     /// - Parameter pingGroups: group IDs in the outer user namespace (A).
-    package static func settings(_ space: Namespace, pingGroups: ClosedRange<UInt32>) -> [Setting] {
+    package static func sysctls(_ space: Namespace, pingGroups: ClosedRange<UInt32>) -> [Sysctl] {
         // Reset the forwarding and per-device settings that a new namespace inherits from the host. The ends of the veth pair
         // share no subnet, so hardening such as arp_ignore=2 would disconnect them.
-        let inherited: [Setting] = ["all", "default"].flatMap { devices in
+        let inherited: [Sysctl] = ["all", "default"].flatMap { devices in
             ["arp_ignore", "arp_filter", "rp_filter", "proxy_arp", "accept_local", "route_localnet"].map {
-                Setting(path: "net/ipv4/conf/\(devices)/\($0)", value: "0", isOptional: true)
+                Sysctl(path: "net/ipv4/conf/\(devices)/\($0)", value: "0", isOptional: true)
             }
         }
         let common =
             inherited + [
-                Setting(path: "net/ipv4/ip_forward", value: "0"),
+                Sysctl(path: "net/ipv4/ip_forward", value: "0"),
                 // Use Reno: connections terminate at the local sidecar, with no loss or queueing, so BBR's pacing would only add delay.
-                Setting(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
+                Sysctl(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
             ]
         switch space {
         // Allow TIME_WAIT reuse, because inbound connections are made from the callers' source ports, which may recur within a second.
-        case .mesh: return common + [Setting(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]
+        case .mesh: return common + [Sysctl(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]
         case .workload:
             return common + [
-                Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
+                Sysctl(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
                 // Disable ICMP rate limits, because the sidecar finds a program's UDP listener by trying addresses, and needs the
                 // ICMP errors from those that have none.
-                Setting(path: "net/ipv4/icmp_ratemask", value: "0", isOptional: true),
-                Setting(path: "net/ipv6/icmp/ratelimit", value: "0", isOptional: true),
+                Sysctl(path: "net/ipv4/icmp_ratemask", value: "0", isOptional: true),
+                Sysctl(path: "net/ipv6/icmp/ratelimit", value: "0", isOptional: true),
                 // Without this, a server that reloads using SO_REUSEPORT, as Caddy does, would reset the connections queued on
                 // its old listener.
-                Setting(path: "net/ipv4/tcp_migrate_req", value: "1", isOptional: true),
-                Setting(
+                Sysctl(path: "net/ipv4/tcp_migrate_req", value: "1", isOptional: true),
+                Sysctl(
                     path: "net/ipv4/ping_group_range",
                     value: "\(pingGroups.lowerBound) \(pingGroups.upperBound)"),
             ]
@@ -265,11 +267,11 @@ package struct NetworkPlan: Equatable, Sendable {
 
     /// The sysctls that disable automatic IPv6 addresses and router discovery. Set them on both sides before creating the veth pair.
     package static let settingsOfIPv6 = [
-        Setting(path: "net/ipv6/conf/default/addr_gen_mode", value: "1", isOptional: true),
-        Setting(path: "net/ipv6/conf/default/accept_ra", value: "0", isOptional: true),
+        Sysctl(path: "net/ipv6/conf/default/addr_gen_mode", value: "1", isOptional: true),
+        Sysctl(path: "net/ipv6/conf/default/accept_ra", value: "0", isOptional: true),
     ]
 
     /// The sysctl that disables IPv6 on new devices. Set it before creating the TAP.
-    package static let withoutIPv6 = Setting(
+    package static let withoutIPv6 = Sysctl(
         path: "net/ipv6/conf/default/disable_ipv6", value: "1", isOptional: true)
 }

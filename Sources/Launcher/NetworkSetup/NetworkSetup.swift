@@ -9,7 +9,7 @@ protocol NetworkMaker {
     mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) throws(LaunchFailure)
     /// Writes a sysctl. Returns false if it is optional and couldn't be set.
     @discardableResult
-    mutating func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool
+    mutating func setSysctl(_ setting: NetworkPlan.Sysctl) throws(LaunchFailure) -> Bool
     /// Connects the two network namespaces with a veth pair. The process must be in the workload's namespace.
     mutating func makeVeth() throws(LaunchFailure)
     mutating func makeTAP() throws(LaunchFailure)
@@ -20,13 +20,16 @@ protocol NetworkMaker {
 
 enum NetworkSetup {
     /// Creates a workload's network namespaces, and returns the datapath and features that were actually set up.
-    static func make(
-        _ wanted: WorkloadConfiguration.Datapath, own: WorkloadAddresses, pingGroups: ClosedRange<UInt32>,
-        hasPortProxy: Bool = false, host: HostSysctls = HostSysctls(), by maker: inout some NetworkMaker
+    static func createNetworks(
+        _ wanted: WorkloadConfiguration.Datapath, addresses own: WorkloadAddresses,
+        pingGroups: ClosedRange<UInt32>,
+        hasPortProxy: Bool = false, hostSysctls host: HostSysctls = HostSysctls(),
+        using maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> SidecarNetworkSetup {
         var network = SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false)
-        if wanted != .slirp { _ = try enter(.mesh, pingGroups, hasVeth: true, &maker) }
-        let kernelHasIPv6 = try enter(.workload, pingGroups, hasVeth: wanted != .slirp, &maker)
+        if wanted != .slirp { _ = try enterAndConfigureNamespace(.mesh, pingGroups, hasVeth: true, &maker) }
+        let kernelHasIPv6 = try enterAndConfigureNamespace(
+            .workload, pingGroups, hasVeth: wanted != .slirp, &maker)
         if wanted != .slirp {
             do throws(LaunchFailure) {
                 try maker.makeVeth()
@@ -41,7 +44,7 @@ enum NetworkSetup {
                 maker.releaseNamespace(.mesh)
             }
         }
-        for setting in host.settings(on: network.datapath) { try maker.set(setting) }
+        for setting in host.settings(on: network.datapath) { try maker.setSysctl(setting) }
         network.hasTAP = try makeTAP(isNeeded: network.datapath == .slirp, &maker)
         let plan = NetworkPlan(
             datapath: network.datapath, own: own, hasTAP: network.hasTAP, hasPortProxy: hasPortProxy)
@@ -56,22 +59,22 @@ enum NetworkSetup {
     }
 
     /// Enters a new network namespace and sets its sysctls. Returns whether the kernel supports IPv6, or false if `hasVeth` is false.
-    private static func enter(
+    private static func enterAndConfigureNamespace(
         _ space: NetworkPlan.Namespace, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
         _ maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> Bool {
         try maker.enterNewNamespace(space)
-        for setting in NetworkPlan.settings(space, pingGroups: pingGroups) { try maker.set(setting) }
+        for setting in NetworkPlan.sysctls(space, pingGroups: pingGroups) { try maker.setSysctl(setting) }
         guard hasVeth else { return false }
         var hasAll = true
-        for setting in NetworkPlan.settingsOfIPv6 where !(try maker.set(setting)) { hasAll = false }
+        for setting in NetworkPlan.settingsOfIPv6 where !(try maker.setSysctl(setting)) { hasAll = false }
         return hasAll
     }
 
     private static func makeTAP(
         isNeeded: Bool, _ maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> Bool {
-        try maker.set(NetworkPlan.withoutIPv6)
+        try maker.setSysctl(NetworkPlan.withoutIPv6)
         do throws(LaunchFailure) {
             try maker.makeTAP()
             return true

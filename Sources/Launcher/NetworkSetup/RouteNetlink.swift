@@ -73,7 +73,7 @@ final class RouteNetlink {
     }
 
     /// Sets the device's maximum IPv4 GSO packet size. Linux before 6.3 lacks this setting, and keeps 64 KiB.
-    func allowPackets(ofBytes bytes: UInt32, on device: String) {
+    func setMaximumGSOSize(_ bytes: UInt32, on device: String) {
         guard let index = try? index(of: device), let request = nlmsg_alloc_simple(Int32(RTM_SETLINK), 0)
         else { return }
         var link = ifinfomsg()
@@ -92,7 +92,7 @@ final class RouteNetlink {
         let index = try index(of: device)
         guard let address = rtnl_addr_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_addr_put(address) }
-        let local = try RouteNetlink.address(prefix)
+        let local = try RouteNetlink.makeNetlinkAddress(prefix)
         defer { nl_addr_put(local) }
         rtnl_addr_set_ifindex(address, index)
         try RouteNetlink.check(rtnl_addr_set_local(address, local), "cannot use the address \(prefix)")
@@ -106,7 +106,7 @@ final class RouteNetlink {
             throw RouteNetlink.outOfMemory
         }
         defer { rtnl_route_put(entry) }
-        let destination = try RouteNetlink.address(route.destination)
+        let destination = try RouteNetlink.makeNetlinkAddress(route.destination)
         defer { nl_addr_put(destination) }
         try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "cannot use \(route.destination)")
         let table = UInt32((route.isInMainTable ? RT_TABLE_MAIN : RT_TABLE_LOCAL).rawValue)
@@ -118,7 +118,7 @@ final class RouteNetlink {
         rtnl_route_set_scope(entry, UInt8(scope.rawValue))
         rtnl_route_nh_set_ifindex(hop, index)
         if let gateway = route.gateway {
-            let address = try RouteNetlink.address(AddressPrefix(gateway))
+            let address = try RouteNetlink.makeNetlinkAddress(AddressPrefix(gateway))
             defer { nl_addr_put(address) }
             rtnl_route_nh_set_gateway(hop, address)
             rtnl_route_nh_set_flags(hop, UInt32(RTNH_F_ONLINK))
@@ -126,7 +126,7 @@ final class RouteNetlink {
         // The route takes ownership of the next hop.
         rtnl_route_add_nexthop(entry, hop)
         if let source = route.source {
-            let address = try RouteNetlink.address(AddressPrefix(source))
+            let address = try RouteNetlink.makeNetlinkAddress(AddressPrefix(source))
             defer { nl_addr_put(address) }
             try RouteNetlink.check(rtnl_route_set_pref_src(entry, address), "cannot use \(source)")
         }
@@ -139,7 +139,7 @@ final class RouteNetlink {
     func addPortProxyRule(from source: AddressPrefix) throws(LaunchFailure) {
         guard let rule = rtnl_rule_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_rule_put(rule) }
-        let address = try RouteNetlink.address(source)
+        let address = try RouteNetlink.makeNetlinkAddress(source)
         defer { nl_addr_put(address) }
         rtnl_rule_set_family(rule, source.address.isV6 ? AF_INET6 : AF_INET)
         try RouteNetlink.check(rtnl_rule_set_src(rule, address), "cannot use \(source)")
@@ -163,7 +163,7 @@ final class RouteNetlink {
         return index
     }
 
-    private static func address(_ prefix: AddressPrefix) throws(LaunchFailure) -> OpaquePointer {
+    private static func makeNetlinkAddress(_ prefix: AddressPrefix) throws(LaunchFailure) -> OpaquePointer {
         let family = prefix.address.isV6 ? AF_INET6 : AF_INET
         let bytes = prefix.address.bytes
         guard let address = nl_addr_build(family, bytes, bytes.count) else { throw outOfMemory }

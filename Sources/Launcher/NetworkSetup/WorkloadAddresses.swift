@@ -26,7 +26,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
     }
 
     /// Returns the workload's equivalent addresses in `ranges`.
-    package func moved(to ranges: LaunchAddressRanges) -> WorkloadAddresses {
+    package func translated(to ranges: LaunchAddressRanges) -> WorkloadAddresses {
         var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.addressWithSameOffset(as: v4), v6: v6)
         moved.ranges = ranges
         return moved
@@ -66,7 +66,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
             }
             guard waits else { return .unknown }
             usleep(2_000)
-            try NodeStart.retryStartIfDue(attempt, paths)
+            try NodeStarter.retryStartIfDue(attempt, paths)
             elapsed = Int((MonotonicTime.current().nanoseconds - start) / 1_000_000)
             guard elapsed >= timeout else { continue }
             guard !hasIssuerStarted(paths) || Directories.exists(file) else {
@@ -92,13 +92,13 @@ package struct WorkloadAddresses: Equatable, Sendable {
 
     private static func shouldKeepWaiting(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
         milliseconds < runningNodeMillisecondsMaximum
-            && (NodeStart.listenerPID(paths.topicsSocket) != nil || HostLoad.overloadNote != nil)
+            && (NodeStarter.listenerPID(paths.topicsSocket) != nil || HostLoad.overloadNote != nil)
     }
 }
 
 extension InstanceAddressInfo {
     /// The address information that the runner passed in the environment, or nil if this instance has no address of its own.
     static var fromEnvironment: InstanceAddressInfo? {
-        Directories.environment(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
+        Directories.environmentVariable(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
     }
 }

@@ -15,7 +15,7 @@ import SystemIO
 import Workloads
 
 struct ProgramGroup {
-    private struct Member {
+    private struct ProgramHandles {
         /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: OutputLog?
@@ -26,7 +26,7 @@ struct ProgramGroup {
     }
 
     private var programs: ProgramSupervisor
-    private var members: [Member] = []
+    private var members: [ProgramHandles] = []
     @Boxed private var plan: LaunchPlan
     private let channel: Int32
     private let standingsFile: String
@@ -41,9 +41,9 @@ struct ProgramGroup {
         standingsFile = plan.instanceDirectory + "/" + MeshPaths.programsName
         for program in wanted {
             do throws(LaunchFailure) {
-                members.append(Member(log: try OutputLog.make(plan, program: program.name)))
+                members.append(ProgramHandles(log: try OutputLog.make(plan, program: program.name)))
             } catch {
-                members.append(Member())
+                members.append(ProgramHandles())
                 StandardStreams.printError("cannot open the log of \(program.name): \(error)")
             }
             let part = plan.parts.first { $0.name == program.name }
@@ -64,7 +64,7 @@ struct ProgramGroup {
 
     mutating func handleReadable(_ descriptor: Int32) {
         for index in members.indices {
-            if members[index].connection == descriptor { readReport(index) }
+            if members[index].connection == descriptor { readExitReport(index) }
             for stream in 0...1 where members[index].log?.readers[stream] == descriptor {
                 members[index].log?.readStream(stream)
             }
@@ -78,8 +78,8 @@ struct ProgramGroup {
             let orders = programs.takeDueActions(at: MonotonicTime.current())
             for order in orders {
                 switch order {
-                case .start(let index): start(index)
-                case .signal(let number): signal(number)
+                case .start(let index): startProgram(at: index)
+                case .signal(let number): signalAllPrograms(number)
                 }
             }
             if orders.isEmpty { return }
@@ -90,11 +90,11 @@ struct ProgramGroup {
     ///
     /// - Parameter isLast: if true, no more programs are started afterwards.
     mutating func forwardSignal(_ number: Int32, isLast: Bool) {
-        signal(number)
+        signalAllPrograms(number)
         if isLast { programs.beginStopping() }
     }
 
-    private func signal(_ number: Int32) {
+    private func signalAllPrograms(_ number: Int32) {
         for member in members where member.connection >= 0 {
             let meant = number == SIGTERM ? member.stopSignal : number
             Packet.send(ProgramControlMessage.signal(meant, toGroup: false).encoded(), to: member.connection)
@@ -103,11 +103,11 @@ struct ProgramGroup {
 
     // MARK: Running a single program
 
-    private mutating func start(_ index: Int) {
+    private mutating func startProgram(at index: Int) {
         do throws(LaunchFailure) {
             if members[index].input == nil {
-                members[index].input = try PersistentStandardInput.descriptor(
-                    for: programs.entries[index].program.name)
+                members[index].input = try PersistentStandardInput.openStandardInput(
+                    forProgram: programs.entries[index].program.name)
             }
             members[index].connection = try requestStart(index)
             programs.recordProgramStart(index, at: MonotonicTime.current())
@@ -131,7 +131,7 @@ struct ProgramGroup {
         order.run = program.name
         order.stopSignal = members[index].stopSignal
         let bytes = order.encoded()
-        let (own, inits) = try Packet.pair()
+        let (own, inits) = try Packet.makeSocketPair()
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
         let file = mesh_memory_file("order")
         defer { for descriptor in [inits, null, file] where descriptor >= 0 { close(descriptor) } }
@@ -149,7 +149,7 @@ struct ProgramGroup {
         return own
     }
 
-    private mutating func readReport(_ index: Int) {
+    private mutating func readExitReport(_ index: Int) {
         guard case .packet(let packet) = Packet.receive(from: members[index].connection) else { return }
         switch try? ProgramExecResult(canonical: packet.bytes) {
         case .ended(let status)?: handleExit(index, status, "ended with \(WaitStatus(raw: status).text)")
@@ -164,7 +164,7 @@ struct ProgramGroup {
         members[index].connection = -1
         let now = MonotonicTime.current()
         programs.recordProgramExit(index, waitStatus: status, at: now)
-        var text = text + (plan.limited?.newKillReason().map { ": it \($0)" } ?? "")
+        var text = text + (plan.limited?.takeOOMKillMessage().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
             text += "; restarting in \(Double((due - now).milliseconds) / 1000) s"
         }
@@ -186,5 +186,5 @@ struct ProgramGroup {
     }
 
     /// Drains the remaining output. Call this after all of the workload's processes have exited.
-    mutating func finish() { for index in members.indices { members[index].log?.drain() } }
+    mutating func drainLogs() { for index in members.indices { members[index].log?.drain() } }
 }

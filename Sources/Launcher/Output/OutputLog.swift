@@ -19,7 +19,7 @@ struct OutputLog {
     private(set) var readers: [Int32] = [-1, -1]
     /// The write ends of the stdout and stderr pipes. The launcher closes them once the program has inherited them.
     let writers: [Int32]
-    private var files: OutputFiles
+    private var files: RotatingLogFiles
     private let buffer: UnsafeMutableRawBufferPointer
     private var entries: [UInt8] = []
 
@@ -27,12 +27,12 @@ struct OutputLog {
     static func make(_ plan: LaunchPlan, program: String? = nil) throws(LaunchFailure) -> OutputLog? {
         guard let keeping = plan.configuration.log, isatty(1) == 0 else { return nil }
         return try OutputLog(
-            try OutputFiles(
+            try RotatingLogFiles(
                 plan.configuration.workload, keeping, in: plan.paths, owner: plan.account.userID,
                 program: program))
     }
 
-    init(_ files: OutputFiles) throws(LaunchFailure) {
+    init(_ files: RotatingLogFiles) throws(LaunchFailure) {
         self.files = files
         var writers: [Int32] = []
         for index in readers.indices {
@@ -82,7 +82,7 @@ struct OutputLog {
             let end = newline.map { UnsafeRawPointer($0) - bytes.baseAddress! } ?? start + room
             // Flush only between entries, so that rotation never splits an entry.
             if entries.count + whole.count + end - start + 1 > OutputLog.batchBytes {
-                flush(holding: held, at: time)
+                flush(outputByteCount: held, at: time)
                 held = 0
             }
             entries += newline == nil ? part : whole
@@ -92,21 +92,21 @@ struct OutputLog {
             held += next - start
             start = next
         }
-        flush(holding: held, at: time)
+        flush(outputByteCount: held, at: time)
     }
 
     /// The maximum size of one write, which is below the smallest allowed log file size.
     private static let batchBytes = 60 << 10
 
-    private mutating func flush(holding count: Int, at time: WallTime) {
-        files.append(entries[...], holding: count, at: time)
+    private mutating func flush(outputByteCount count: Int, at time: WallTime) {
+        files.append(entries[...], outputByteCount: count, at: time)
         entries.removeAll(keepingCapacity: true)
     }
 
     // MARK: Shutdown
 
     /// Drains the output and logs the outcome. Call this after all of the workload's processes have exited.
-    mutating func finish(_ outcome: Outcome, _ why: String? = nil) {
+    mutating func logOutcome(_ outcome: LaunchOutcome, _ why: String? = nil) {
         logMessage(outcome.text + (why.map { ": it \($0)" } ?? ""))
     }
 
@@ -119,11 +119,11 @@ struct OutputLog {
         let time = WallTime.current()
         let line = text.split(separator: "\n").joined(separator: " ")
         entries = OutputLine.entryPrefix(time, .mesh, isWhole: true) + Array("\(line)\n".utf8)
-        flush(holding: 0, at: time)
+        flush(outputByteCount: 0, at: time)
     }
 }
 
-extension Outcome {
+extension LaunchOutcome {
     /// A description of the outcome, used as the last line of the log.
     var text: String {
         switch self {

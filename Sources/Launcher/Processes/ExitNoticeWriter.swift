@@ -7,7 +7,7 @@ struct ExitNoticeWriter {
 
     /// Opens the FIFO. Returns nil if opening fails, or if no runner passed a FIFO. Runners of earlier releases pass none.
     init?() {
-        guard let path = Directories.environment(ProgramExitNotice.variableName) else { return nil }
+        guard let path = Directories.environmentVariable(ProgramExitNotice.variableName) else { return nil }
         // Open for reading too, so that the notice stays in the FIFO while no runner has it open.
         descriptor = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
         guard descriptor >= 0 else { return nil }

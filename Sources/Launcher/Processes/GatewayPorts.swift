@@ -30,28 +30,30 @@ struct GatewayPorts {
 
     /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed. Under `mesh
     /// forward`, does nothing until the socket has arrived.
-    mutating func open(_ line: PortPublication, for sidecar: SidecarSupervision) {
+    mutating func sendSocket(for line: PortPublication, to sidecar: SidecarSupervisor) {
         if let known = sockets.first(where: { $0.line.sharesSocket(with: line) }) {
             return sidecar.send(.port(line, failure: 0), [known.descriptor])
         }
         guard channel < 0 else { return }
         let socket = PublishedSockets.bind(line)
         let port = GatewayPortStatus(line, result: socket >= 0 ? 0 : errno)
-        if !tried.contains(port) { saveResults(tried.filter { !$0.line.sharesSocket(with: line) } + [port]) }
+        if !tried.contains(port) {
+            saveBindResults(tried.filter { !$0.line.sharesSocket(with: line) } + [port])
+        }
         guard socket >= 0 else { return sidecar.send(.port(line, failure: port.result ?? 0)) }
         sockets.append((line, socket))
         sidecar.send(.port(line, failure: 0), [socket])
     }
 
     /// Rewrites the file of bind results, after the instance directory has been recreated.
-    mutating func rewriteFile() { saveResults(tried) }
+    mutating func rewriteBindResults() { saveBindResults(tried) }
 
     /// Closes all sockets except those of the `publish` entries in `lines`.
     ///
     /// - Returns: whether any previous entry was changed or removed.
     mutating func closeAllExcept(_ lines: [PortPublication]) -> Bool {
         defer { self.lines = lines }
-        saveResults(tried.filter { lines.contains(where: $0.line.sharesSocket) })
+        saveBindResults(tried.filter { lines.contains(where: $0.line.sharesSocket) })
         sockets.removeAll { socket in
             guard !lines.contains(where: socket.line.sharesSocket) else { return false }
             close(socket.descriptor)
@@ -60,7 +62,7 @@ struct GatewayPorts {
         return !self.lines.allSatisfy(lines.contains)
     }
 
-    private mutating func saveResults(_ ports: [GatewayPortStatus]) {
+    private mutating func saveBindResults(_ ports: [GatewayPortStatus]) {
         tried = ports
         if let file {
             try? FileBytes.replace(file, with: CBOR.array(ports.map(\.item)).encoded(), isDurable: false)
@@ -70,7 +72,7 @@ struct GatewayPorts {
     func reportUnservedClient() { if channel >= 0 { Packet.send([1], to: channel) } }
 
     /// Receives the sockets that `mesh forward` has sent, and passes them to the sidecar. Returns false if `mesh forward` has exited.
-    mutating func receiveForwardedSockets(for sidecar: SidecarSupervision) -> Bool {
+    mutating func receiveForwardedSockets(for sidecar: SidecarSupervisor) -> Bool {
         while true {
             switch Packet.receive(from: channel) {
             case .nothing: return true
@@ -80,7 +82,7 @@ struct GatewayPorts {
                     let line = try? PortPublication(parsing: String(decoding: packet.bytes, as: UTF8.self))
                 else { continue }
                 sockets.append((line, socket))
-                open(line, for: sidecar)
+                sendSocket(for: line, to: sidecar)
             }
         }
     }

@@ -45,7 +45,7 @@ struct InheritedSignals {
         mesh_reset_signals(&mask, &ignored)
     }
 
-    static func set(of signal: Int32) -> sigset_t {
+    static func signalSet(containing signal: Int32) -> sigset_t {
         var set = sigset_t()
         sigemptyset(&set)
         sigaddset(&set, signal)

@@ -10,17 +10,17 @@ struct InitLoop {
     let workload: pid_t
     let channel: Int32
     private var orphans: OrphanedProcesses
-    private var agents: AgentPlaceholders
+    private var agents: DummyAgentSockets
     private let follower: HostChangeMonitor?
     /// The signal that the program gets in place of SIGTERM.
     private let stopSignal: Int32
     private let usesImage: Bool
-    private var ordered: RequestedPrograms
-    private var direct = DirectSignals()
+    private var ordered: ExecRequestServer
+    private var direct = RecentGroupSignals()
     /// Whether the workload has been asked to stop.
     private var isStopping = false
     /// Handles default signal actions for the workload's program if it runs as PID 1; otherwise nil.
-    private var processOne: PID1Program?
+    private var processOne: PID1SignalEmulator?
     /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
     private var initHintAt: MonotonicTime?
     /// A service that exits successfully before this time has probably daemonized.
@@ -31,7 +31,7 @@ struct InitLoop {
 
     init(
         _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
-        contexts: [String: ExecutionContext], agents: AgentPlaceholders, follower: HostChangeMonitor?
+        contexts: [String: ExecutionContext], agents: DummyAgentSockets, follower: HostChangeMonitor?
     ) {
         self.agents = agents
         self.follower = follower
@@ -40,10 +40,10 @@ struct InitLoop {
         self.workload = workload
         self.channel = channel
         orphans = OrphanedProcesses(program: plan.command[0].description)
-        ordered = RequestedPrograms(
+        ordered = ExecRequestServer(
             context: context, contexts: contexts, leader: plan.configuration.primaryProgram?.name)
         guard context.namespace != nil else { return }
-        processOne = PID1Program(workload)
+        processOne = PID1SignalEmulator(workload)
         if plan.isService { daemonizeDeadline = MonotonicTime.current() + .seconds(2) }
     }
 
@@ -57,7 +57,7 @@ struct InitLoop {
             var polled =
                 ([signals, channel] + gates + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
-            IdlePoll.wait(for: &polled, milliseconds: timeout())
+            MemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
             // Handle signals first, because a launcher command may forward a signal that also arrived directly.
             handleSignals(signals)
             if polled[1].isReady { handleLauncherCommand(signals) }
@@ -74,7 +74,7 @@ struct InitLoop {
         }
     }
 
-    private func timeout() -> Int32 {
+    private func pollTimeoutMilliseconds() -> Int32 {
         guard let due = MonotonicTime?.earlier(initHintAt, follower?.dueAt) else { return -1 }
         return Int32(clamping: (due - MonotonicTime.current()).milliseconds + 1)
     }
@@ -93,7 +93,7 @@ struct InitLoop {
         var signal = mesh_signal()
         while mesh_read_signal(descriptor, &signal) == 0 {
             if signal.number == SIGCHLD, signal.code > 0 {
-                reap()
+                reapChildren()
             } else if follower?.handleSignal(signal) != true {
                 recordStopRequest(signal.number)
                 // Record a signal that a process sent, to recognize a duplicate that the launcher forwards. The launcher doesn't
@@ -120,7 +120,7 @@ struct InitLoop {
                 if signal == SIGTERM, processOne != nil, initHintAt == nil {
                     initHintAt = MonotonicTime.current() + .seconds(InitLoop.initHintSeconds)
                 }
-                if direct.consume(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup {
+                if direct.consumeDuplicate(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup {
                     processOne?.takeDefaultAction(of: signal)
                     return
                 }
@@ -150,9 +150,9 @@ struct InitLoop {
     /// Whether the workload is in the launcher's process group, whose ID is 0 in this namespace.
     private var isInOurGroup: Bool { getpgid(workload) == getpgid(0) }
 
-    private mutating func reap() {
+    private mutating func reapChildren() {
         var status: Int32 = 0
-        orphans.detectWrapper(at: workload)
+        orphans.detectWrapperCommand(of: workload)
         // Read the security label first, because it is unavailable once the process has been reaped.
         let label: LinuxSecurityModule.AppArmorLabel? = LinuxSecurityModule.appArmorLabel(of: workload)
         while true {
@@ -167,9 +167,9 @@ struct InitLoop {
             case .stopped(let signal): report(.stopped(signal: signal))
             case .continued: report(.continued)
             case .exited, .killed:
-                if status == 0, !isStopping { warnAboutDaemons() }
-                if status != 0, !isStopping, let label, label.canDeny { warnAboutProfile(label) }
-                follower?.flushRunChanges()
+                if status == 0, !isStopping { warnIfDaemonized() }
+                if status != 0, !isStopping, let label, label.canDeny { warnAboutAppArmorProfile(label) }
+                follower?.flushRunDirectoryChanges()
                 if status == 0, follower?.hasLockConflict == true { status = ExitCode.ownFailure << 8 }
                 report(.ended(waitStatus: processOne?.adjustedWaitStatus(status) ?? status))
                 _exit(0)
@@ -179,7 +179,7 @@ struct InitLoop {
 
     /// Warns that AppArmor may have caused the program's failure. The program's own "Permission denied" would misleadingly
     /// suggest a wrong file owner or mode.
-    private func warnAboutProfile(_ label: LinuxSecurityModule.AppArmorLabel) {
+    private func warnAboutAppArmorProfile(_ label: LinuxSecurityModule.AppArmorLabel) {
         StandardStreams.printError(
             "\(orphans.program) ran under the host's AppArmor profile \(label.profile); "
                 + "check the kernel log for denials (journalctl -k)"
@@ -188,12 +188,12 @@ struct InitLoop {
 
     /// Warns if the program seems to have daemonized. If it was PID 1, the kernel has already killed its
     /// children, so an early exit is the only evidence.
-    private func warnAboutDaemons() {
-        guard processOne != nil else { return orphans.warn(besides: ordered.processes) }
+    private func warnIfDaemonized() {
+        guard processOne != nil else { return orphans.printWarning(ignoringSessions: ordered.processes) }
         if let until = daemonizeDeadline, MonotonicTime.current() < until {
             StandardStreams.printError(orphans.earlyExitWarning)
         }
     }
 
-    private func report(_ report: InitReport) { Packet.send(report.encoded(), to: channel) }
+    private func report(_ report: InitMessage) { Packet.send(report.encoded(), to: channel) }
 }

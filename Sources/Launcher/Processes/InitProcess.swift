@@ -29,22 +29,22 @@ struct InitProcess {
 
     func run() -> Never {
         mesh_set_parent_death_signal(SIGKILL)
-        plan.limited?.enter()
+        plan.limited?.addCurrentProcess()
         Descriptors.closeAll(
             but: [channel, start] + [fileEvents].filter { $0 >= 0 } + plan.executable.descriptors
                 + plan.handed + plan.output)
         let workload: pid_t
         let contexts: [String: ExecutionContext]
         let context: ExecutionContext
-        var agents = AgentPlaceholders()
+        var agents = DummyAgentSockets()
         let follower: HostChangeMonitor?
         do throws(LaunchFailure) {
             let mounts = try WorkloadMounts(plan, gate: RunOpenInterceptor(fileEvents))
-            if plan.image == nil { agents = AgentPlaceholders(plan.masks.agents) }
-            (workload, context, contexts) = try startWorkload(parts: mounts.parts)
+            if plan.image == nil { agents = DummyAgentSockets(plan.masks.agents) }
+            (workload, context, contexts) = try startWorkload(mountNamespaces: mounts.parts)
             follower = try mounts.makeHostMonitor()
         } catch {
-            Packet.send(InitReport.failed(error.description).encoded(), to: channel)
+            Packet.send(InitMessage.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
         // Redirect stderr, so that init's messages about the program also go to the program's log.
@@ -61,7 +61,7 @@ struct InitProcess {
     ///
     /// - Parameter parts: the mount namespaces of the programs in `plan.parts`.
     private func startWorkload(
-        parts: [Int32]
+        mountNamespaces parts: [Int32]
     ) throws(LaunchFailure) -> (pid_t, ExecutionContext, [String: ExecutionContext]) {
         var mapped: [Int32] = [-1, -1]
         try checked(pipe(&mapped), "pipe")
@@ -80,11 +80,12 @@ struct InitProcess {
         }
         for (part, unlocked) in zip(plan.parts, parts) {
             var own = ExecutionContext(
-                part, mounts: try part.lockedCopy(of: unlocked, in: context.user), beside: context)
-            if plan.isProcessOne { own.tree = ProgramNamespace.MountTree(part.image, mounts: unlocked) }
+                part, mounts: try part.copyAndLockMountNamespace(unlocked, inUserNamespace: context.user),
+                beside: context)
+            if plan.isProcessOne { own.tree = ProgramPIDNamespace.MountTree(part.image, mounts: unlocked) }
             contexts[part.name] = own
         }
-        InitName.setProcessTitle()
+        InitProcessTitle.setProcessTitle()
         // This stops other processes from reading init's memory, and makes root own its files in /proc.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
@@ -94,23 +95,25 @@ struct InitProcess {
 
     /// Forks the workload's first process into the inner user namespace. With several programs, that process only keeps the
     /// namespaces alive, and never runs as PID 1.
-    private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramNamespace?) {
+    private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramPIDNamespace?) {
         if plan.configuration.programs.isEmpty, let tree = try mountTreeForPID1() {
-            let (child, namespace) = try ProgramNamespace.start(in: tree, user: nil, body)
+            let (child, namespace) = try ProgramPIDNamespace.forkAsPID1(in: tree, userNamespace: nil, body)
             return (child, namespace)
         }
         let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
         let child = try checked(mesh_clone(flags, SIGCHLD), "cannot start the workload's process") {
             $0 == ENOSPC
-                ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0) + containerAdvice($0)
+                ? "raise the sysctl user.max_user_namespaces"
+                : ProcessLimits.advice(forErrno: $0) + containerAdvice($0)
         }
         if child == 0 { body() }
         return (child, nil)
     }
 
     /// Returns init's current mount tree if the program of the workload's image is to run as PID 1; otherwise nil.
-    private func mountTreeForPID1() throws(LaunchFailure) -> ProgramNamespace.MountTree? {
+    private func mountTreeForPID1() throws(LaunchFailure) -> ProgramPIDNamespace.MountTree? {
         guard plan.isProcessOne, let image = plan.image else { return nil }
-        return ProgramNamespace.MountTree(image, mounts: try ProgramNamespace.openCurrent("mnt"))
+        return ProgramPIDNamespace.MountTree(
+            image, mounts: try ProgramPIDNamespace.openCurrentNamespace("mnt"))
     }
 }

@@ -38,7 +38,7 @@ struct InstanceDirectory {
 
     /// Writes the files that workload and sidecar read.
     func populate(_ plan: LaunchPlan) throws(LaunchFailure) {
-        let content = InstanceDirectory.launchRecord(plan)
+        let content = InstanceDirectory.encodeLaunchRecord(plan)
         try checked(
             write(lock, content, content.count), "cannot write \(path)/\(InstanceDirectory.launchName)")
         try checked(
@@ -100,7 +100,7 @@ struct InstanceDirectory {
     }
 
     /// The launch's record: `[process id, command's base name, start in milliseconds since 1970, launcher's protocol level]`.
-    private static func launchRecord(_ plan: LaunchPlan) -> [UInt8] {
+    private static func encodeLaunchRecord(_ plan: LaunchPlan) -> [UInt8] {
         let name = plan.command[0].description.split(separator: "/").last.map { String($0) } ?? ""
         return CBOR.array([
             .unsigned(UInt64(getpid())), .text(name),

@@ -11,7 +11,7 @@ enum JobControl {
     /// launcher wouldn't notice. So a child process watches init's socket and wakes the launcher.
     ///
     /// - Parameter channel: becomes readable when the program continues or exits.
-    static func stop(with signal: Int32, until channel: Int32) {
+    static func suspendLauncher(with signal: Int32, untilReadable channel: Int32) {
         let launcher = getpid()
         let watcher: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             // Leave the process group, so that signals that continue or kill the group don't affect the watcher.
@@ -20,17 +20,17 @@ enum JobControl {
             kill(launcher, SIGCONT)
             return 0
         }
-        suspend(with: signal)
+        suspendCurrentProcess(with: signal)
         if let watcher { ChildProcess.killAndReap(watcher) }
     }
 
-    private static func suspend(with signal: Int32) {
+    private static func suspendCurrentProcess(with signal: Int32) {
         var former = sigaction()
         sigaction(signal, nil, &former)
         // Use SIGSTOP if the signal is ignored, because an ignored signal wouldn't stop the launcher.
         let isIgnored = unsafeBitCast(former.__sigaction_handler.sa_handler, to: Int.self) == 1
         let stop = isIgnored ? SIGSTOP : signal
-        var set = InheritedSignals.set(of: stop)
+        var set = InheritedSignals.signalSet(containing: stop)
         kill(getpid(), stop)
         sigprocmask(SIG_UNBLOCK, &set, nil)
         // The unblocked signal has stopped the process. Execution resumes here after SIGCONT.

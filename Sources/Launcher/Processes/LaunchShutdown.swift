@@ -19,15 +19,15 @@ final class LaunchShutdown {
     /// How long a drain may last before it is reported on standard error, in nanoseconds.
     private static let noticeDelay: UInt64 = 1_000_000_000
 
-    private let supervisor: Supervisor
-    private let outcome: Outcome
+    private let supervisor: LaunchSupervisor
+    private let outcome: LaunchOutcome
     private let startedAt: UInt64 = MonotonicTime.current().nanoseconds
     /// When an unresponsive sidecar is killed, in nanoseconds.
     private var deadline: UInt64 = 0
     private var isReleased = false
     private var hasReportedDrain = false
 
-    init(of supervisor: Supervisor, after outcome: Outcome) {
+    init(of supervisor: LaunchSupervisor, after outcome: LaunchOutcome) {
         self.supervisor = supervisor
         self.outcome = outcome
     }
@@ -37,19 +37,19 @@ final class LaunchShutdown {
     }
 
     func run() -> Never {
-        abortStartup()
+        stopChildProcesses()
         let exceeded = supervisor.finishLog(outcome)
         supervisor.closeListeners()
-        supervisor.sidecar.finish(waitStatus)
+        supervisor.sidecar.sendProgramExit(waitStatus)
         // Reclaim the terminal, so that Ctrl-C reaches this process while the sidecar drains.
         JobControl.reclaimTerminal()
         supervisor.cleanUpAfterStart(isExiting: true)
-        reapAll()
+        reapAllChildren()
         readSidecarMessages()
         supervisor.refusals.printDeferred()
         supervisor.sidecar.persistTAP()
         supervisor.directory.remove()
-        RunViewStore.remove(of: supervisor.plan.instance)
+        RunViewStore.removeViews(of: supervisor.plan.instance)
         releaseResources()
         switch outcome {
         case .failure(let failure):
@@ -69,7 +69,7 @@ final class LaunchShutdown {
 
     /// Stops the namespace builder, init, the Docker API server and any guest renewal. A process whose PID isn't known yet exits
     /// when the launcher closes its channels.
-    private func abortStartup() {
+    private func stopChildProcesses() {
         if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
         supervisor.docker?.stopServer()
         supervisor.guest?.cancel()
@@ -80,16 +80,16 @@ final class LaunchShutdown {
 
     // MARK: Waiting for child processes
 
-    private func reapAll() {
+    private func reapAllChildren() {
         if supervisor.sidecar.processID == 0 { stopAdoptedNode() }
-        extendDeadline()
+        extendSidecarDeadline()
         var wasKilled = false
         var status: Int32 = 0
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
                 _ = supervisor.sidecar.children.handleChildExit(child)
-                if child == supervisor.sidecar.processID { sidecarExited(status) }
+                if child == supervisor.sidecar.processID { handleSidecarExit(status) }
                 continue
             }
             if child < 0 { return }
@@ -113,16 +113,16 @@ final class LaunchShutdown {
         }
     }
 
-    private func extendDeadline() {
+    private func extendSidecarDeadline() {
         deadline = MonotonicTime.current().nanoseconds &+ LaunchShutdown.timeout
         if supervisor.sidecar.children.isRunning(.state) {
             deadline &+= Limits.stateClosingDuration.nanoseconds
         }
     }
 
-    private func sidecarExited(_ status: Int32) {
+    private func handleSidecarExit(_ status: Int32) {
         readSidecarMessages()
-        supervisor.sidecar.closeControl()
+        supervisor.sidecar.closeControlSocket()
         // The user-space stack carries the workload's last bytes, so it is stopped only after the sidecar.
         supervisor.sidecar.children.killAll(nil)
         stopAdoptedNode()
@@ -135,7 +135,8 @@ final class LaunchShutdown {
     /// Stops the node if the launcher is PID 1 of a container. The launcher has then adopted the node, and would wait for it
     /// forever. The node can't outlive PID 1 anyway.
     private func stopAdoptedNode() {
-        guard supervisor.launcher == 1, let node = NodeStart.listenerPID(supervisor.plan.paths.topicsSocket),
+        guard supervisor.launcher == 1,
+            let node = NodeStarter.listenerPID(supervisor.plan.paths.topicsSocket),
             node > 1
         else { return }
         kill(node, SIGTERM)
@@ -157,7 +158,7 @@ final class LaunchShutdown {
         while supervisor.sidecar.control >= 0 {
             switch Packet.receive(from: supervisor.sidecar.control) {
             case .nothing: return
-            case .end: supervisor.sidecar.closeControl()
+            case .end: supervisor.sidecar.closeControlSocket()
             case .packet(let packet):
                 handle(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
                 for descriptor in packet.descriptors { close(descriptor) }
@@ -171,7 +172,8 @@ final class LaunchShutdown {
         case .undelivered(let text): StandardStreams.printError(text)
         case .refused(let what): supervisor.refusals.report(what)
         // Start the network stack even now, because a short-lived program's first packet may be seen only after it has exited.
-        case .startStack: supervisor.sidecar.start(.stack, descriptors, launcher: supervisor.launcher)
+        case .startStack:
+            supervisor.sidecar.startChildProcess(.stack, descriptors, launcher: supervisor.launcher)
         case .endStack: supervisor.sidecar.children.killAll(.stack)
         case .endState: supervisor.sidecar.children.killAll(.state)
         default: break
@@ -181,10 +183,10 @@ final class LaunchShutdown {
     // MARK: Draining
 
     private func handleDrainProgress(_ bytes: UInt64) {
-        extendDeadline()
+        extendSidecarDeadline()
         if !isReleased {
             supervisor.directory.markDraining()
-            StandardStreams.releaseInputAndOutput()
+            StandardStreams.redirectStdinAndStdoutToNull()
             releaseResources()
             supervisor.plan.exitNotice?.send(waitStatus: waitStatus)
         }
@@ -200,7 +202,8 @@ final class LaunchShutdown {
         guard !isReleased else { return }
         isReleased = true
         supervisor.plan.limited?.remove()
-        supervisor.plan.image?.changes.removeObsolete(in: supervisor.sidecar.userNamespace)
+        supervisor.plan.image?.changes.removeObsoleteChanges(
+            inUserNamespace: supervisor.sidecar.userNamespace)
         for part in supervisor.plan.parts { part.image.changes.unlock() }
         supervisor.plan.image?.changes.unlock()
     }

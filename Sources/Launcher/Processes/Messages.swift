@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 /// A message from the builder process to the launcher.
-enum BuilderReport: Equatable {
+enum NamespaceBuilderMessage: Equatable {
     /// The networks are ready. Carries descriptors for the workload's namespace, the mesh-side namespace (veth only) and the TAP
     /// (if any).
     case network(SidecarNetworkSetup)
@@ -17,7 +17,7 @@ enum BuilderReport: Equatable {
 }
 
 /// A message to the launcher from init, or from the workload's process before its exec.
-enum InitReport: Equatable {
+enum InitMessage: Equatable {
     /// The workload's process is ready to exec. That process sends this itself, so that the kernel tells the launcher its PID.
     case prepared
     case failed(String)
@@ -39,7 +39,7 @@ enum InitCommand: Equatable {
     case followHost
 }
 
-extension BuilderReport {
+extension NamespaceBuilderMessage {
     func encoded() -> [UInt8] {
         switch self {
         case .network(let network):
@@ -72,7 +72,7 @@ extension BuilderReport {
     }
 }
 
-extension InitReport {
+extension InitMessage {
     func encoded() -> [UInt8] {
         switch self {
         case .prepared: CBOR.array([.unsigned(1)]).encoded()

@@ -10,10 +10,10 @@ enum NodeSystemdUnit {
     /// Whether the unit can serve this launch. The unit runs without mesh's environment variables, so it can't serve custom
     /// directories or a test. Variables that only repeat the default directories, as the runner's do, are fine.
     private static var canServeThisLaunch: Bool {
-        let account: Account = .current()
+        let account: UnixAccount = .current()
         let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }
         return ["MESH_LEAF_SECONDS", MeshProcessEnvironment.moreName].allSatisfy {
-            Directories.environment($0) == nil
+            Directories.environmentVariable($0) == nil
         }
             && Directories.paths(for: account)
                 == Directories.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
@@ -22,10 +22,10 @@ enum NodeSystemdUnit {
     /// Whether the unit is installed and can serve this launch, and systemd is running.
     static var isAvailable: Bool {
         let isRoot: Bool = geteuid() == 0
-        let session: String = Directories.environment("XDG_RUNTIME_DIR") ?? ""
+        let session: String = Directories.environmentVariable("XDG_RUNTIME_DIR") ?? ""
         return canServeThisLaunch
             && Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private")
-            && directories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
+            && unitDirectories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
     }
 
     /// Asks systemd to start the node. Returns false if the unit is unavailable or didn't start; the node must then be started
@@ -42,7 +42,7 @@ enum NodeSystemdUnit {
         return WaitStatus(raw: status) == .exited(code: 0)
     }
 
-    private static func directories(_ kind: String) -> [String] {
+    private static func unitDirectories(_ kind: String) -> [String] {
         ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].map { "\($0)/systemd/\(kind)" }
     }
 }

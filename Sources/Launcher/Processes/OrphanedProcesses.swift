@@ -30,7 +30,7 @@ struct OrphanedProcesses {
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
     /// Records whether the program is a helper daemon that has executed another command. Must be called before `process` is reaped.
-    mutating func detectWrapper(at process: pid_t) {
+    mutating func detectWrapperCommand(of process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program),
             let name = FileBytes.readText("/proc/\(process)/comm")
         else {
@@ -42,19 +42,19 @@ struct OrphanedProcesses {
     /// Prints which processes will be killed, and how to keep them running. Called by init, whose /proc lists the workload's processes.
     ///
     /// - Parameter sessions: the sessions of separately started programs, which are ignored.
-    func warn(besides sessions: Set<pid_t>) {
-        var processes = worthReporting(of: OrphanedProcesses.liveProcesses(besides: sessions))
+    func printWarning(ignoringSessions sessions: Set<pid_t>) {
+        var processes = excludingHelperDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
         var quiet = 0
         for _ in 0..<OrphanedProcesses.grace.most
         where !processes.isEmpty && quiet < OrphanedProcesses.grace.quiet {
             usleep(OrphanedProcesses.grace.pause)
-            processes = worthReporting(of: OrphanedProcesses.liveProcesses(besides: sessions))
+            processes = excludingHelperDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
             quiet = processes.contains(where: \.isBusy) ? 0 : quiet + 1
         }
         if let text = warningText(processes) { StandardStreams.printError(text) }
     }
 
-    func worthReporting(of processes: [Process]) -> [Process] {
+    func excludingHelperDaemons(_ processes: [Process]) -> [Process] {
         processes.filter { !OrphanedProcesses.helpers.contains($0.name) || $0.name == program && !isWrapper }
     }
 
@@ -64,7 +64,7 @@ struct OrphanedProcesses {
         let names = Set(processes.map(\.name)).sorted().prefix(5).joined(separator: ", ")
         return
             "killed \(count) that \(program) left behind (\(names)): a workload stops when its "
-            + "main process exits; \(advice(processes))"
+            + "main process exits; \(foregroundAdvice(processes))"
     }
 
     /// The warning for a service that ran as PID 1 and exited successfully right after starting.
@@ -75,7 +75,7 @@ struct OrphanedProcesses {
     }
 
     /// Returns advice on keeping `processes` running. A shell's background job isn't a daemon, so a foreground option wouldn't help it.
-    private func advice(_ processes: [Process]) -> String {
+    private func foregroundAdvice(_ processes: [Process]) -> String {
         let daemons = processes.filter {
             $0.isDetached || $0.name == program && OrphanedProcesses.foreground[program] != nil
         }
@@ -92,7 +92,7 @@ struct OrphanedProcesses {
     }
 
     /// Returns the live processes of this PID namespace, except the current process (init) and those in `sessions`.
-    private static func liveProcesses(besides sessions: Set<pid_t>) -> [Process] {
+    private static func liveProcesses(ignoringSessions sessions: Set<pid_t>) -> [Process] {
         FileBytes.entryNames(inDirectory: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }
             .compactMap {
                 process in

@@ -9,8 +9,10 @@ extension PersistentStandardInput {
     ///
     /// - Parameter program: the program's name, or empty in a single-program workload.
     /// - Returns: nil if no such input is requested.
-    static func descriptor(for program: String) throws(LaunchFailure) -> Int32? {
-        switch Directories.environment(variableName).flatMap({ PersistentStandardInput(of: program, in: $0) })
+    static func openStandardInput(forProgram program: String) throws(LaunchFailure) -> Int32? {
+        switch Directories.environmentVariable(variableName).flatMap({
+            PersistentStandardInput(of: program, in: $0)
+        })
         {
         case nil: return nil
         case .terminal:

@@ -54,14 +54,14 @@ struct RetainedSockets {
         close(sockets.remove(at: index).descriptor)
     }
 
-    func handOver(_ send: (String, Int32) -> Void) {
+    func forEachSocket(_ send: (String, Int32) -> Void) {
         for socket in sockets { send(socket.name, socket.descriptor) }
     }
 
     // MARK: Sidecar exit
 
     /// Discards the queued connection attempts that the exited sidecar was handling. The connecting side retransmits them.
-    func sidecarEnded() {
+    func discardQueuedPackets() {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }
 
@@ -84,7 +84,7 @@ struct PacketQueue {
     ///
     /// - Parameter own: the workload's address for the workload's namespace, or 0 for the mesh-side namespace.
     /// - Returns: the socket from which the sidecar reads queued packets, or nil if queueing is unavailable.
-    mutating func startQueueing(own: UInt32) -> Int32? {
+    mutating func startQueueing(workloadAddress own: UInt32) -> Int32? {
         if socket >= 0, !isHolding, mesh_hold_dials(socket, own) != 0 { stopQueueing() }
         isHolding = socket >= 0
         return isHolding ? socket : nil

@@ -45,7 +45,7 @@ struct SidecarChildSpawnPlan {
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(
             command[0], CStringArray(command).pointers,
-            MeshProcessEnvironment.pointers(for: .confined, own: variables))
+            MeshProcessEnvironment.makeEnvironmentArray(for: .confined, overrides: variables))
         StandardStreams.printError("cannot execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }

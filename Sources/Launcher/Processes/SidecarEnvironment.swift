@@ -35,8 +35,8 @@ enum MeshProcessEnvironment {
     /// Returns the environment array for execve(2). Call this just before the exec, because the result is never freed.
     ///
     /// - Parameter own: variables that override the launcher's.
-    static func pointers(
-        for reader: Recipient = .ordinary, own: [String] = []
+    static func makeEnvironmentArray(
+        for reader: Recipient = .ordinary, overrides own: [String] = []
     ) -> UnsafeMutablePointer<UnsafeMutablePointer<CChar>?> {
         let names = reader == .ordinary ? kept + additionalNames : additionalNames
         var found = own.compactMap { strdup($0) }

@@ -1,4 +1,4 @@
-// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlyLaunch`); later ones enter it.
+// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlyLaunchResources`); later ones enter it.
 
 import CLinuxShims
 import Glibc
@@ -36,7 +36,7 @@ struct SidecarSpawnPlan {
         // Exit if the launcher died before the parent-death signal was set.
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         let arguments = CStringArray([executable])
-        execve(executable, arguments.pointers, MeshProcessEnvironment.pointers())
+        execve(executable, arguments.pointers, MeshProcessEnvironment.makeEnvironmentArray())
         StandardStreams.printError("cannot execute \(executable): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }

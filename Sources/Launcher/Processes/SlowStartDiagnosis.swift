@@ -6,7 +6,7 @@ import Workloads
 
 struct SlowStartDiagnosis {
     /// The part that the launch is waiting for.
-    enum Step: String {
+    enum StartupPhase: String {
         case sidecar = "mesh-sidecar"
         case network = "the program's network"
         case files = "the program's file system"
@@ -25,9 +25,10 @@ struct SlowStartDiagnosis {
 
     /// Decides whether to keep waiting after a timeout. Waiting continues, up to a limit, while a process is runnable or the host
     /// is too busy to tell. The first extension is reported.
-    mutating func review(_ step: Step, of processes: [pid_t], _ plan: LaunchPlan) -> Verdict {
+    mutating func diagnoseTimeout(_ step: StartupPhase, of processes: [pid_t], _ plan: LaunchPlan) -> Verdict
+    {
         waits += 1
-        let after: String = "after \(waits * Supervisor.startTimeout / 1_000_000_000) s"
+        let after: String = "after \(waits * LaunchSupervisor.startTimeout / 1_000_000_000) s"
         // Populating a volume has no time limit, because it depends on the disk's speed.
         if step == .files,
             plan.image?.hasManagedVolumes == true || plan.parts.contains(where: \.image.hasManagedVolumes)

@@ -24,7 +24,7 @@ enum Spawn {
             dup2(stdin, 0)
             dup2(ends[1], 1)
             if isSilent { dup2(open("/dev/null", O_WRONLY), 2) }
-            ChildProcess.execute(words, environment: MeshProcessEnvironment.pointers())
+            ChildProcess.execute(words, environment: MeshProcessEnvironment.makeEnvironmentArray())
         }
         close(ends[1])
         defer { close(ends[0]) }
@@ -45,7 +45,7 @@ enum Spawn {
     ///   - standing: its resource limits and priority, which replace the inherited ones.
     ///   - variables: environment variables that override the launcher's.
     static func startDaemon(
-        _ words: [String], errorOutput: Int32? = nil, standing: mesh_standing, variables: [String] = []
+        _ words: [String], errorOutput: Int32? = nil, limits standing: mesh_standing, variables: [String] = []
     ) throws(LaunchFailure) {
         let hasStarted: Bool = ChildProcess.forkDetached(inNewSession: true) {
             let null = open("/dev/null", O_RDWR)
@@ -54,9 +54,10 @@ enum Spawn {
             chdir("/")
             var standing = standing
             mesh_take_standing(&standing)
-            ChildProcess.execute(words, environment: MeshProcessEnvironment.pointers(own: variables))
+            ChildProcess.execute(
+                words, environment: MeshProcessEnvironment.makeEnvironmentArray(overrides: variables))
         }
-        try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimits.fix)
+        try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimits.advice)
     }
 
     /// Calls `ChildProcess.fork`, and throws an error that names `subject` if it fails.
@@ -64,12 +65,12 @@ enum Spawn {
         throws(LaunchFailure) -> pid_t
     {
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: parentDeathSignal, body)
-        return try checked(child ?? -1, "cannot start \(subject)", fix: ProcessLimits.fix)
+        return try checked(child ?? -1, "cannot start \(subject)", fix: ProcessLimits.advice)
     }
 }
 
 enum ProcessLimits {
-    static func fix(_ code: Int32) -> String {
+    static func advice(forErrno code: Int32) -> String {
         code == EAGAIN ? "raise the process limit (ulimit -u, or the unit's TasksMax)" : ""
     }
 }

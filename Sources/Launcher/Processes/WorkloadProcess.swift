@@ -28,40 +28,40 @@ struct WorkloadProcess {
                 try plan.image?.rights.apply(streams: [0, 1, 2] + plan.output)
             }
         } catch {
-            Packet.send(InitReport.failed(error.description).encoded(), to: channel)
+            Packet.send(InitMessage.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
         let arguments = CStringArray(plan.command)
         let environment = CStringArray(WorkloadProcess.withOwnWatchdogPID(plan.environment))
-        Packet.send(InitReport.prepared.encoded(), to: channel)
+        Packet.send(InitMessage.prepared.encoded(), to: channel)
         guard WorkloadProcess.awaitByte(start) else { _exit(ExitCode.ownFailure) }
         if let transfer {
             Descriptors.closeAll(but: [])
-            transfer.run(rights: plan.image?.rights)
+            transfer.run(credentials: plan.image?.rights)
         }
-        if !plan.configuration.programs.isEmpty { WorkloadProcess.runAsPlaceholder() }
+        if !plan.configuration.programs.isEmpty { WorkloadProcess.sleepToHoldNamespaces() }
         for (index, stream) in plan.output.enumerated() { dup2(stream, Int32(index) + 1) }
         Descriptors.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)
         signals.restore()
         executable.execute(arguments, environment, granted: plan.digest)
         let code = errno
-        Packet.send(InitReport.notExecuted(code: code).encoded(), to: channel)
+        Packet.send(InitMessage.notExecuted(code: code).encoded(), to: channel)
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
     /// The executable to run. If the launcher couldn't access it in the image, it is looked up again from inside.
-    private var executable: ExecutableImage {
+    private var executable: OpenExecutable {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")
         guard case .found(let found) = ExecutableLocator.search(plan.command[0], path: path) else {
             return plan.executable
         }
-        return ExecutableImage.open(found)
+        return OpenExecutable.open(found)
     }
 
     /// Sleeps indefinitely as the first process of a multi-program workload. This process keeps the namespaces alive, blocks all
     /// signals, and can't be inspected by the workload.
-    private static func runAsPlaceholder() -> Never {
+    private static func sleepToHoldNamespaces() -> Never {
         mesh_set_dumpable(0)
         let null = open("/dev/null", O_RDWR)
         for stream: Int32 in 0...2 { dup2(null, stream) }

@@ -25,7 +25,7 @@ struct InheritedDescriptors {
             // Skip the directory listing's own descriptor, which is now closed, and close-on-exec ones, which weren't meant to be
             // inherited.
             guard flags >= 0, flags & FD_CLOEXEC == 0 else { continue }
-            if let kind = unsafeKind(descriptor) {
+            if let kind = unsafeTypeDescription(descriptor) {
                 handed.closed.append((descriptor, kind))
             } else {
                 handed.kept.append(descriptor)
@@ -36,7 +36,7 @@ struct InheritedDescriptors {
     }
 
     /// Returns a description of the descriptor's type if the program must not inherit it; otherwise nil.
-    private static func unsafeKind(_ descriptor: Int32) -> String? {
+    private static func unsafeTypeDescription(_ descriptor: Int32) -> String? {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { return "not a file" }
         switch status.st_mode & S_IFMT {
@@ -53,7 +53,7 @@ struct InheritedDescriptors {
     }
 
     /// Warns about closed descriptors that the program seems to expect. The rest were presumably leaked by the parent process.
-    func warn(to plan: LaunchPlan) {
+    func warnAboutClosed(for plan: LaunchPlan) {
         for (descriptor, kind) in closed
         where InheritedDescriptors.isReferenced(descriptor, by: plan.command, plan.environment) {
             StandardStreams.printError(

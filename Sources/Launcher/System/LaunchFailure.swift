@@ -32,7 +32,7 @@ package enum ExitCode {
 func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }
 
 /// Returns the message for an errno value. A permission error also names the security module that confines this process, if any.
-func denialText(_ code: Int32) -> String {
+func errorTextWithSecurityHint(_ code: Int32) -> String {
     guard code == EACCES || code == EPERM, let suspect = LinuxSecurityModule.permissionDenialHint() else {
         return errorText(code)
     }
@@ -56,7 +56,7 @@ func checked<T: SignedInteger>(
 ) throws(LaunchFailure) -> T {
     guard result < 0 else { return result }
     let code = errno
-    throw LaunchFailure("\(stage()): \(denialText(code))", fix: fix(code))
+    throw LaunchFailure("\(stage()): \(errorTextWithSecurityHint(code))", fix: fix(code))
 }
 
 /// Runs a file write, and converts its error to a `LaunchFailure`.

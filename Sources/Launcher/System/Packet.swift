@@ -22,7 +22,7 @@ struct Packet {
     }
 
     /// Returns a pair of connected, blocking, close-on-exec sockets.
-    static func pair() throws(LaunchFailure) -> (Int32, Int32) {
+    static func makeSocketPair() throws(LaunchFailure) -> (Int32, Int32) {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
             throw LaunchFailure("cannot create a socket pair: \(errorText(errno))", fix: "")
         }

@@ -12,7 +12,7 @@ enum StandardStreams {
     }
 
     /// Replaces standard input and output with /dev/null, so that the other ends of their pipes see them close.
-    static func releaseInputAndOutput() {
+    static func redirectStdinAndStdoutToNull() {
         let null: Int32 = open("/dev/null", O_RDWR | O_CLOEXEC)
         guard null >= 0 else { return }
         for stream in [STDIN_FILENO, STDOUT_FILENO] { dup2(null, stream) }

@@ -30,12 +30,14 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
     var cString: [CChar] { bytes.map { CChar(truncatingIfNeeded: $0) } + [0] }
 
     /// This process's command-line arguments, starting with the executable's name.
-    static let arguments = list(mesh_arguments())
+    static let arguments = makeArray(mesh_arguments())
 
     /// Returns this process's current environment.
-    static func environment() -> [SystemText] { list(mesh_environment()) }
+    static func environment() -> [SystemText] { makeArray(mesh_environment()) }
 
-    private static func list(_ pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>) -> [SystemText] {
+    private static func makeArray(_ pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>)
+        -> [SystemText]
+    {
         var texts: [SystemText] = []
         var next = pointers
         while let pointer = next.pointee {

@@ -10,11 +10,11 @@ import Workloads
 extension FileTransfer {
     /// The file transfer that this launch should run on a stopped instance, read from the environment; nil for a normal launch.
     static var fromEnvironment: FileTransfer? {
-        Directories.environment(variableName).flatMap(FileTransfer.init(variableValue:))
+        Directories.environmentVariable(variableName).flatMap(FileTransfer.init(variableValue:))
     }
 
     /// Runs the transfer and exits. `rights` holds the image's user, and is nil for a host program.
-    func run(rights: ImageCredentials?) -> Never {
+    func run(credentials rights: ImageCredentials?) -> Never {
         ChildProcess.resetSignals()
         let root = WorkloadRoot()
         let top: [UInt8] = Array(directory.utf8)
@@ -25,19 +25,19 @@ extension FileTransfer {
             switch action {
             case .test: _exit((try? found.get()) == nil ? 1 : 0)
             case .pack:
-                var packer = TreePacker(root, directory: top)
+                var packer = TarPacker(root, directory: top)
                 _exit(try packer.pack(Array(name.utf8), followsLink: followsLink) ? 0 : 1)
             case .unpack:
                 _ = try found.get()
                 let user: ImageUser? = rights?.isAlone == false ? rights?.user : nil
-                var unpacker = TreeUnpacker(root, directory: top) { header in
+                var unpacker = TarUnpacker(root, directory: top) { header in
                     user.map { keepsOwners ? (header.owner, header.group) : ($0.userID, $0.groupID) }
                 }
                 try unpacker.unpack()
                 _exit(0)
             }
         } catch {
-            error.report()
+            error.printToStandardError()
             _exit(1)
         }
     }
@@ -54,7 +54,7 @@ struct TransferFailure: Error {
         text = "cannot \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
     }
 
-    func report() { _ = FileBytes.write(Array("mesh: \(text)\n".utf8), to: STDERR_FILENO) }
+    func printToStandardError() { _ = FileBytes.write(Array("mesh: \(text)\n".utf8), to: STDERR_FILENO) }
 }
 
 struct WorkloadRoot {
@@ -62,7 +62,7 @@ struct WorkloadRoot {
 
     private let descriptor: Int32 = Glibc.open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
 
-    static func joined(_ directory: [UInt8], _ name: some Sequence<UInt8>) -> [UInt8] {
+    static func joinPath(_ directory: [UInt8], _ name: some Sequence<UInt8>) -> [UInt8] {
         directory + (directory.last == slash ? [] : [slash]) + name
     }
 

@@ -107,14 +107,17 @@ extension Samples {
             read: ProgramExitNotice.init(canonical:))
         try add(
             "builder-report",
-            [BuilderReport.network(network), .dials, .packets, .initial(processID: 1), .failed("f")],
-            write: { $0.encoded() }, read: BuilderReport.init)
+            [
+                NamespaceBuilderMessage.network(network), .dials, .packets, .initial(processID: 1),
+                .failed("f"),
+            ],
+            write: { $0.encoded() }, read: NamespaceBuilderMessage.init)
         try add(
             "init-report",
             [
-                InitReport.prepared, .failed("f"), .notExecuted(code: 2), .stopped(signal: 19), .continued,
+                InitMessage.prepared, .failed("f"), .notExecuted(code: 2), .stopped(signal: 19), .continued,
                 .ended(waitStatus: -1),
-            ], write: { $0.encoded() }, read: InitReport.init)
+            ], write: { $0.encoded() }, read: InitMessage.init)
         try add(
             "init-order",
             [

@@ -9,11 +9,11 @@ struct FileAndProcessTests {
         expectNone(
             #"\b(mesh_fork|vfork|posix_spawnp?|popen|mesh_clone)\("#, use: "ChildProcess",
             except: [
-                "EarlyLaunch": "clones into a new user namespace",
+                "EarlyLaunchResources": "clones into a new user namespace",
                 "NamespaceBuilder": "clones a sibling into new namespaces",
                 "InitProcess": "clones into new user and mount namespaces",
-                "RequestedPrograms": "clones as the init does for the main program",
-                "ProgramNamespace": "clones into a pid namespace",
+                "ExecRequestServer": "clones as the init does for the main program",
+                "ProgramPIDNamespace": "clones into a pid namespace",
             ])
     }
 
@@ -24,7 +24,7 @@ struct FileAndProcessTests {
             #"(?<!Durable\.)\brename(at)?\((AT_FDCWD, )?[^,]*(draft|fresh|new|temporary|tmp)"#,
             use: "FileBytes.replace or Durable.rename",
             except: [
-                "SystemLaunch": "a directory below /run, which no disk holds",
+                "LaunchAsUser": "a directory below /run, which no disk holds",
                 "DomainFiles": "a directory of keys, whose sync must not be passed over",
 
                 "SiteServer": "moves a file into Caddy's directory, where nothing may be opened",

@@ -28,7 +28,7 @@ struct ConfigurationOverridesTests {
     @Test("without flags the config file is used unchanged")
     func fileAlone() throws {
         let file = try file { $0.serves = [ServicePort(80, .tcp)] }
-        #expect(try overrides().configuration(over: file, command: [], suffix: "abc123") == file)
+        #expect(try overrides().mergedConfiguration(over: file, command: [], nameSuffix: "abc123") == file)
     }
 
     @Test("single values override, lists extend without repeating")
@@ -42,7 +42,8 @@ struct ConfigurationOverridesTests {
         let overrides = try overrides(
             "--workload-version=2", "--serve=80", "--serve=81", "--socket=/run/b", "--call=db",
             "--call=other/db:5432")
-        let merged = try overrides.configuration(over: file, command: ["caddy", "run"], suffix: "abc123")
+        let merged = try overrides.mergedConfiguration(
+            over: file, command: ["caddy", "run"], nameSuffix: "abc123")
         #expect(merged.version == "2")
         #expect(merged.datapath == .veth)
         #expect(merged.command == ["caddy", "run"])
@@ -60,7 +61,7 @@ struct ConfigurationOverridesTests {
             $0.accepts = [WorkloadConfiguration.AcceptRule(from: from, ports: [80])]
         }
         let merged = try overrides("--accept=client:81")
-            .configuration(over: file, command: [], suffix: "abc123")
+            .mergedConfiguration(over: file, command: [], nameSuffix: "abc123")
         #expect(merged.accepts == [WorkloadConfiguration.AcceptRule(from: from, ports: [81])])
     }
 
@@ -73,8 +74,8 @@ struct ConfigurationOverridesTests {
             ("api", nil, false, "default/api", true), (nil, "other", false, "other/nginx-abc123", false),
         ] as [(String?, String?, Bool, String, Bool)])
     func names(name: String?, namespace: String?, hasFile: Bool, expected: String, isNamed: Bool) throws {
-        let merged = try named(name, namespace).configuration(
-            over: hasFile ? file() : nil, command: ["/usr/sbin/nginx"], suffix: "abc123")
+        let merged = try named(name, namespace).mergedConfiguration(
+            over: hasFile ? file() : nil, command: ["/usr/sbin/nginx"], nameSuffix: "abc123")
         #expect(merged.workload.description == expected)
         #expect(merged.isNamed == isNamed)
     }
@@ -102,7 +103,7 @@ struct ConfigurationOverridesTests {
         ] as [(String, String?, [String], String)])
     func refused(name: String, namespace: String?, command: [String], message: String) {
         let failure = #expect(throws: LaunchFailure.self) {
-            try named(name, namespace).configuration(over: nil, command: command, suffix: "abc123")
+            try named(name, namespace).mergedConfiguration(over: nil, command: command, nameSuffix: "abc123")
         }
         #expect(failure?.description.contains(message) == true, "\(failure?.description ?? "")")
     }
@@ -111,7 +112,7 @@ struct ConfigurationOverridesTests {
     func unnamedServer() {
         let failure = #expect(throws: LaunchFailure.self) {
             try overrides("--serve=80")
-                .configuration(over: nil, command: ["x"], suffix: "abc123")
+                .mergedConfiguration(over: nil, command: ["x"], nameSuffix: "abc123")
         }
         #expect(failure?.description == "serving 80/tcp requires a workload name; add --name NAME")
     }
@@ -119,8 +120,8 @@ struct ConfigurationOverridesTests {
     @Test("an accept needs a port that is served")
     func acceptWithoutServe() {
         let failure = #expect(throws: LaunchFailure.self) {
-            try overrides("--name=web", "--serve=80", "--accept=client:81").configuration(
-                over: nil, command: ["x"], suffix: "abc123")
+            try overrides("--name=web", "--serve=80", "--accept=client:81").mergedConfiguration(
+                over: nil, command: ["x"], nameSuffix: "abc123")
         }
         #expect(failure?.description.contains("81") == true)
     }
@@ -128,13 +129,15 @@ struct ConfigurationOverridesTests {
     @Test("a configuration that is only printed needs no command")
     func printed() throws {
         let flags = try overrides("--name=web", "--serve=80")
-        let printed = try flags.configuration(over: nil, command: [], suffix: "abc123", runs: false)
+        let printed = try flags.mergedConfiguration(
+            over: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
         #expect(printed.workload.description == "default/web")
         #expect(printed.command.isEmpty && printed.serves == [ServicePort(80, .tcp)])
         #expect(throws: LaunchFailure.self) {
-            try flags.configuration(over: nil, command: [], suffix: "abc123")
+            try flags.mergedConfiguration(over: nil, command: [], nameSuffix: "abc123")
         }
-        let unnamed = try overrides().configuration(over: nil, command: [], suffix: "abc123", runs: false)
+        let unnamed = try overrides().mergedConfiguration(
+            over: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
         #expect(unnamed.workload.description == "default/workload-abc123" && !unnamed.isNamed)
     }
 
@@ -144,13 +147,14 @@ struct ConfigurationOverridesTests {
             "--name=web", "--serve=80", "--accept=spiffe://example.org/ns/shop/w/client:80",
             "--call=spiffe://example.org/ns/shop/w/db:5432")
         #expect(flags.includesTrustDomain)
-        let merged = try flags.configuration(
-            over: nil, command: ["x"], suffix: "abc123", trustDomain: "example.org")
+        let merged = try flags.mergedConfiguration(
+            over: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "example.org")
         #expect(merged.accepts.map(\.from.description) == ["shop/client"])
         #expect(merged.accepts.map(\.ports) == [[80]])
         #expect(merged.calls.map(\.target.description) == ["shop/db"])
         let failure = #expect(throws: LaunchFailure.self) {
-            try flags.configuration(over: nil, command: ["x"], suffix: "abc123", trustDomain: "else")
+            try flags.mergedConfiguration(
+                over: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "else")
         }
         #expect(failure?.description.contains("is in the trust domain \"example.org\"") == true)
         #expect(try !overrides("--call=shop/db").includesTrustDomain)
@@ -168,9 +172,9 @@ struct ConfigurationOverridesTests {
         let fitting = probe + String(repeating: "a", count: room)
         #expect(try size(fitting) == Limits.configurationBytesMaximum)
         let overrides = try overrides("--name=web")
-        _ = try overrides.configuration(over: nil, command: ["x", fitting], suffix: "abc123")
+        _ = try overrides.mergedConfiguration(over: nil, command: ["x", fitting], nameSuffix: "abc123")
         #expect(throws: LaunchFailure.self) {
-            try overrides.configuration(over: nil, command: ["x", fitting + "a"], suffix: "abc123")
+            try overrides.mergedConfiguration(over: nil, command: ["x", fitting + "a"], nameSuffix: "abc123")
         }
     }
 }

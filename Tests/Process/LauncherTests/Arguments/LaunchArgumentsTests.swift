@@ -22,8 +22,8 @@ struct LaunchArgumentsTests {
             """)
         #expect(arguments.action == .launch)
         #expect(arguments.configurationFile == "web.yaml")
-        let configuration = try arguments.overrides.configuration(
-            over: nil, command: arguments.command, suffix: "abc123")
+        let configuration = try arguments.overrides.mergedConfiguration(
+            over: nil, command: arguments.command, nameSuffix: "abc123")
         #expect(configuration.workload.description == "shop/web")
         #expect(configuration.version == "1.4.2")
         #expect(configuration.user == .keep)

@@ -6,7 +6,7 @@ import Testing
 struct WorkloadEnvironmentTests {
     private func prepared(_ variables: [String], hasState: Bool = false, notify: String? = nil) -> [String] {
         var environment = WorkloadEnvironment(variables.map { SystemText($0) })
-        environment.prepare(hasState: hasState, notifySocket: notify)
+        environment.applySandboxOverrides(hasState: hasState, notifySocket: notify)
         return environment.variables.map(\.description)
     }
 
@@ -16,7 +16,7 @@ struct WorkloadEnvironmentTests {
             SystemText(Array("A=caf".utf8) + [0xE9]), SystemText("B"), SystemText("A=2"), SystemText("=C"),
         ]
         var environment = WorkloadEnvironment(variables)
-        environment.prepare(hasState: false, notifySocket: nil)
+        environment.applySandboxOverrides(hasState: false, notifySocket: nil)
         #expect(environment.variables == variables)
     }
 

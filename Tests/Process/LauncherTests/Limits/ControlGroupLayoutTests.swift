@@ -50,7 +50,7 @@ import Testing
 
     @Test("the call that asks systemd for a group is as D-Bus has it")
     func request() {
-        let message = SystemdScopeRequest(name: "mesh-1.scope", process: 258).message()
+        let message = SystemdScopeRequest(name: "mesh-1.scope", process: 258).encodeMethodCall()
         // Little-endian, a call, version 1; the body's length, a serial number, and the header fields' length.
         #expect(Array(message[..<4]) == [UInt8(ascii: "l"), 1, 0, 1])
         func number(_ index: Int) -> Int { (0..<4).reduce(0) { $0 | Int(message[index + $1]) << (8 * $1) } }

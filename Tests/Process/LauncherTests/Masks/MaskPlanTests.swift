@@ -5,7 +5,7 @@ import Testing
 @Suite("Mask plans")
 struct MaskPlanTests {
     /// A file tree: real paths with their kinds, and links.
-    private static let tree: [String: MaskPlan.Kind] = [
+    private static let tree: [String: MaskPlan.PathKind] = [
         "/run/mesh": .directory, "/run/dbus": .directory, "/run/user/1000": .directory,
         "/run/user/1000/mesh": .directory,
         "/run/docker.sock": .file, "/run/user/1000/podman.sock": .file, "/srv/adam/.config/mesh": .directory,
@@ -13,7 +13,7 @@ struct MaskPlanTests {
         "/srv/adam/.config/mesh/web.yaml": .file,
     ]
 
-    private static func look(_ path: String) -> (path: String, kind: MaskPlan.Kind)? {
+    private static func look(_ path: String) -> (path: String, kind: MaskPlan.PathKind)? {
         let real = path.hasPrefix("/var/run/") ? String(path.dropFirst(4)) : path
         return tree[real].map { (real, $0) }
     }
@@ -71,8 +71,8 @@ struct MaskPlanTests {
 
     @Test("the mask candidates include mesh's own directories and the host's session and daemon sockets")
     func candidates() {
-        let user = MaskPlan.candidatePaths(
-            own: ["/a", "/b"], sessionDirectory: "/run/session", multiplexers: ["/tmp/tmux-0"])
+        let user = MaskPlan.pathsToMask(
+            meshDirectories: ["/a", "/b"], sessionDirectory: "/run/session", tmuxDirectories: ["/tmp/tmux-0"])
         for place in [
             "/a", "/b", "/run/session", "/run/user", "/tmp/tmux-0", "/run/mesh", "/run/dbus",
             "/run/nscd",

@@ -9,7 +9,8 @@ struct NameFilesTests {
     private func hosts(_ file: String, host: String, hasState: Bool = false) throws -> [String] {
         let workload = try WorkloadName(namespace: "shop", name: "web")
         let text = ResolverFiles.hostsFile(
-            workload, own: 0xC612_2A07, host: host, file: Array(file.utf8), hasState: hasState)
+            workload, address: 0xC612_2A07, hostName: host, systemHostsFile: Array(file.utf8),
+            hasState: hasState)
         return text.split(separator: "\n").map(String.init)
     }
 

@@ -19,8 +19,9 @@ struct IdentityPlanTests {
 
     @Test("root's whole range is what its own namespace has, in both namespaces")
     func wholeRange() throws {
-        let own = try #require(IDMappingPlan.extents("         0       1000          1\n 1 100000 65536\n"))
-        let plan = IDMappingPlan.wholeRange(users: own, groups: [Extent(0, 0, 4_294_967_295)])
+        let own = try #require(
+            IDMappingPlan.parseMapFile("         0       1000          1\n 1 100000 65536\n"))
+        let plan = IDMappingPlan.mappingAllIDs(users: own, groups: [Extent(0, 0, 4_294_967_295)])
         #expect(IDMappingPlan.mapFileText(plan.users) == "0 0 1\n1 1 65536\n")
         #expect(plan.innerUsers == plan.users)
         #expect(plan.writer == .launcher && !plan.isKept)
@@ -30,7 +31,7 @@ struct IdentityPlanTests {
 
     @Test("an ordinary user maps to root, and its subordinate ranges to the following ids")
     func subordinate() {
-        let plan = IDMappingPlan.subordinate(
+        let plan = IDMappingPlan.mappingSubordinateIDs(
             user: 1000, group: 1000,
             userRanges: [
                 SubordinateRange(start: 100_000, count: 65_536), SubordinateRange(start: 300_000, count: 10),
@@ -45,7 +46,7 @@ struct IdentityPlanTests {
 
     @Test("ranges past the last id are left out")
     func overflow() {
-        let plan = IDMappingPlan.subordinate(
+        let plan = IDMappingPlan.mappingSubordinateIDs(
             user: 0, group: 0,
             userRanges: [SubordinateRange(start: 1, count: .max), SubordinateRange(start: 1, count: 1)],
             groupRanges: [])
@@ -82,6 +83,6 @@ struct IdentityPlanTests {
         "a map file that holds something else isn't read",
         arguments: ["", "0 0", "a b c", "0 0 -1", "0 0 1 1"])
     func badMap(text: String) {
-        #expect(IDMappingPlan.extents(text) == nil)
+        #expect(IDMappingPlan.parseMapFile(text) == nil)
     }
 }

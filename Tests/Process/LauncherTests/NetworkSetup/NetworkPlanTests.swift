@@ -90,8 +90,8 @@ struct NetworkPlanTests {
 
     @Test("low ports and ping are the workload's alone, and nothing is forwarded")
     func settings() {
-        let mesh = NetworkPlan.settings(.mesh, pingGroups: 0...0).map { "\($0.path)=\($0.value)" }
-        let workload = NetworkPlan.settings(.workload, pingGroups: 0...5).map { "\($0.path)=\($0.value)" }
+        let mesh = NetworkPlan.sysctls(.mesh, pingGroups: 0...0).map { "\($0.path)=\($0.value)" }
+        let workload = NetworkPlan.sysctls(.workload, pingGroups: 0...5).map { "\($0.path)=\($0.value)" }
         let inherited = Array(mesh.prefix { $0.hasPrefix("net/ipv4/conf/") })
         for devices in ["all", "default"] {
             #expect(inherited.contains("net/ipv4/conf/\(devices)/arp_ignore=0"))

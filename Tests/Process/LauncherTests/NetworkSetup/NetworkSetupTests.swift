@@ -16,7 +16,7 @@ private struct ScriptedMaker: NetworkMaker {
     var calls: [String] = []
 
     mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) { calls.append("enter \(space)") }
-    mutating func set(_ setting: NetworkPlan.Setting) -> Bool {
+    mutating func setSysctl(_ setting: NetworkPlan.Sysctl) -> Bool {
         calls.append("set \(setting.path.split(separator: "/").last!)")
         return hasIPv6 || !setting.path.contains("ipv6")
     }
@@ -56,7 +56,8 @@ struct NetworkSetupTests {
     private func make(
         _ wanted: WorkloadConfiguration.Datapath, _ maker: inout ScriptedMaker
     ) throws -> SidecarNetworkSetup {
-        try NetworkSetup.make(wanted, own: NetworkPlanTests.own, pingGroups: 0...0, by: &maker)
+        try NetworkSetup.createNetworks(
+            wanted, addresses: NetworkPlanTests.own, pingGroups: 0...0, using: &maker)
     }
 
     private func refusal(

@@ -23,7 +23,8 @@ struct OutputLogTests {
         deinit { try? FileManager.default.removeItem(atPath: paths.state) }
 
         func log(_ keeping: OutputRetention = OutputRetention()) throws -> OutputLog {
-            try OutputLog(try OutputFiles(try OutputLogTests.web(), keeping, in: paths, owner: geteuid()))
+            try OutputLog(
+                try RotatingLogFiles(try OutputLogTests.web(), keeping, in: paths, owner: geteuid()))
         }
 
         /// The content of the files, the oldest first.
@@ -68,7 +69,7 @@ struct OutputLogTests {
         }
         #expect(write(log.writers[1], "error\n", 6) == 6)
         for writer in log.writers { close(writer) }
-        log.finish(.workload(waitStatus: 3 << 8, failure: nil))
+        log.logOutcome(.workload(waitStatus: 3 << 8, failure: nil))
         #expect(log.readers == [-1, -1])
         let lines = try place.lines()
         let expected =
@@ -91,7 +92,7 @@ struct OutputLogTests {
             #expect(write(log.writers[0], text, text.count) == text.count)
             while log.readStream(0) {}
         }
-        log.finish(.signal(SIGTERM))
+        log.logOutcome(.signal(SIGTERM))
         let content = try place.files()
         #expect(content.count == Int(files))
         #expect(content.allSatisfy { $0.count <= size && $0.last == UInt8(ascii: "\n") })

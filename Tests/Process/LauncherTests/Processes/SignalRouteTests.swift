@@ -13,43 +13,43 @@ struct SignalRouteTests {
         "terminal-generated signals aren't forwarded, since the whole process group gets them",
         arguments: [SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH])
     func terminal(signal: Int32) {
-        #expect(SignalRoute(signal: signal, code: SignalRouteTests.kernel) == .ignore)
-        #expect(SignalRoute(signal: signal, code: SignalRouteTests.user) == .forward)
+        #expect(SignalAction(signal: signal, code: SignalRouteTests.kernel) == .ignore)
+        #expect(SignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
     }
 
     @Test(
         "what kill(2) and sigqueue(3) send is forwarded",
         arguments: (1...64).filter { $0 != SIGKILL && $0 != SIGSTOP })
     func sent(signal: Int32) {
-        #expect(SignalRoute(signal: signal, code: SignalRouteTests.user) == .forward)
-        #expect(SignalRoute(signal: signal, code: SignalRouteTests.queue) == .forward)
+        #expect(SignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
+        #expect(SignalAction(signal: signal, code: SignalRouteTests.queue) == .forward)
     }
 
     @Test("SIGCHLD triggers reaping, and a kernel SIGHUP is forwarded only to a workload outside the group")
     func special() {
-        #expect(SignalRoute(signal: SIGCHLD, code: 1) == .reap)
-        #expect(SignalRoute(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
-        #expect(SignalRoute(signal: SIGALRM, code: SignalRouteTests.kernel) == .forward)
-        #expect(SignalRoute(signal: SIGXCPU, code: SignalRouteTests.kernel) == .forward)
+        #expect(SignalAction(signal: SIGCHLD, code: 1) == .reap)
+        #expect(SignalAction(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
+        #expect(SignalAction(signal: SIGALRM, code: SignalRouteTests.kernel) == .forward)
+        #expect(SignalAction(signal: SIGXCPU, code: SignalRouteTests.kernel) == .forward)
     }
 
     @Test("a direct signal cancels its echo once, within the window")
     func directSignals() {
-        var direct = DirectSignals()
-        func consume(_ signal: Int32, at time: UInt64) -> Bool { direct.consume(signal, at: time) }
+        var direct = RecentGroupSignals()
+        func consume(_ signal: Int32, at time: UInt64) -> Bool { direct.consumeDuplicate(signal, at: time) }
         #expect(!consume(SIGTERM, at: 0))
         direct.record(SIGTERM, at: 1000)
         #expect(!consume(SIGINT, at: 1000))
-        #expect(consume(SIGTERM, at: 1000 + DirectSignals.window))
-        #expect(!consume(SIGTERM, at: 1000 + DirectSignals.window), "once")
+        #expect(consume(SIGTERM, at: 1000 + RecentGroupSignals.window))
+        #expect(!consume(SIGTERM, at: 1000 + RecentGroupSignals.window), "once")
         direct.record(SIGTERM, at: 5000)
-        #expect(!consume(SIGTERM, at: 5001 + DirectSignals.window), "too late")
+        #expect(!consume(SIGTERM, at: 5001 + RecentGroupSignals.window), "too late")
     }
 
     @Test("signals are classified by whether they terminate or stop a process by default")
     func defaults() {
-        #expect(SignalRoute.endsByDefault(SIGTERM) && SignalRoute.endsByDefault(40))
-        #expect(!SignalRoute.endsByDefault(SIGWINCH) && !SignalRoute.endsByDefault(SIGTSTP))
-        #expect(SignalRoute.stopsByDefault(SIGTSTP) && !SignalRoute.stopsByDefault(SIGTERM))
+        #expect(SignalAction.terminatesByDefault(SIGTERM) && SignalAction.terminatesByDefault(40))
+        #expect(!SignalAction.terminatesByDefault(SIGWINCH) && !SignalAction.terminatesByDefault(SIGTSTP))
+        #expect(SignalAction.stopsByDefault(SIGTSTP) && !SignalAction.stopsByDefault(SIGTERM))
     }
 }

@@ -1,0 +1,50 @@
+// Prevents the hard links of a /run view from breaking locks based on link counts, such as procmail's `lockfile` and Python's
+// flufl.lock.
+//
+// Those programs create a file, hard-link it to the lock's name, and expect a link count of exactly two. So a view waits briefly
+// before linking a new host file, and bind-mounts a file that has two names instead of linking it.
+
+import Primitives
+
+struct LinkCountLockTracker {
+    enum ImportStrategy { case link, mount, wait }
+
+    /// The host's inode numbers that have several names directly in /run.
+    private var shared: Set<UInt64> = []
+    /// The time at which each delayed name may appear in the workload's view.
+    private var waiting: [SystemText: MonotonicTime] = [:]
+    private var formerlyWaiting: [SystemText: MonotonicTime] = [:]
+    /// The names that are bind-mounted instead of hard-linked, to preserve their link count.
+    var mounted: Set<SystemText> = []
+
+    /// How long to wait before linking a new file. The delay outlasts the moment in which another workload's rename gives a file
+    /// two names.
+    private static let delay: MonotonicTime.Duration = .milliseconds(5)
+
+    var dueAt: MonotonicTime? { waiting.values.min() }
+
+    /// Starts an update. A delayed name keeps its deadline only if it is queried again during this update.
+    mutating func beginUpdate() { (formerlyWaiting, waiting) = (waiting, [:]) }
+
+    mutating func setHostInodes(_ inodes: some Sequence<UInt64>) {
+        var seen: Set<UInt64> = []
+        shared = Set(inodes.filter { !seen.insert($0).inserted })
+    }
+
+    func hasSeveralNames(_ inode: UInt64) -> Bool { shared.contains(inode) }
+
+    /// Returns whether to hard-link or bind-mount `file` into the view, or to wait.
+    ///
+    /// - Parameter file: a regular host file that the view doesn't show correctly yet.
+    mutating func importStrategy(for name: SystemText, _ file: RunFileStatus, at now: MonotonicTime)
+        -> ImportStrategy
+    {
+        let isShared: Bool = hasSeveralNames(file.inode)
+        // A file with one name in /run but a higher link count is already linked into some view, so there is no need to wait.
+        guard isShared || file.linkCount == 1 else { return .link }
+        let due: MonotonicTime = formerlyWaiting[name] ?? now + LinkCountLockTracker.delay
+        guard now < due else { return isShared ? .mount : .link }
+        waiting[name] = due
+        return .wait
+    }
+}

@@ -1,0 +1,33 @@
+// A journal or write-ahead log file of an SQLite database that is stored directly in /run.
+//
+// A deletion takes a few milliseconds to propagate between the host's /run and a workload's view of it. SQLite treats a leftover
+// journal as evidence of a crash, and rolls back the transaction that was just committed. So a journal isn't propagated until no
+// process has the database locked. A write-ahead log must be shared immediately, so its users get a warning instead.
+
+import CLinuxShims
+import Primitives
+
+struct SQLiteCompanionFile {
+    /// True for a rollback journal; false for the `-wal` and `-shm` files of a write-ahead log.
+    let isJournal: Bool
+
+    private let database: SystemText
+
+    /// How often to recheck a journal that hasn't been propagated yet. Polling is needed because a crash of its writer produces
+    /// no event.
+    static let recheckInterval: MonotonicTime.Duration = .milliseconds(50)
+
+    init?(_ name: SystemText) {
+        guard let text = name.text,
+            let suffix = ["-journal", "-wal", "-shm"].first(where: { text.hasSuffix($0) })
+        else { return nil }
+        isJournal = suffix == "-journal"
+        database = SystemText(String(text.dropLast(suffix.count)))
+    }
+
+    func hasDatabase(in host: Int32) -> Bool { RunFileStatus(database.cString, in: host)?.isRegular == true }
+
+    func isDatabaseLocked(in host: Int32) -> Bool {
+        hasDatabase(in: host) && mesh_is_entry_locked(host, database.cString) != 0
+    }
+}

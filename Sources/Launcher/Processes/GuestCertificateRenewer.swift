@@ -1,0 +1,112 @@
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+/// Keeps the certificate of a guest (a container that has joined the domain) valid by running `mesh join --file`, which does
+/// nothing unless a renewal is needed. The launcher itself never reads the token.
+struct GuestCertificateRenewer {
+    let tokenFile: String
+    private let paths: MeshPaths
+    private let command: [String]
+    /// When to call `renewIfDue`, in nanoseconds.
+    private(set) var next: UInt64 = 0
+    private var process: pid_t?
+    private var failures: UInt64 = 0
+    /// The earliest time at which to retry if the input files haven't changed.
+    private var retryAt: UInt64 = 0
+    /// The inode numbers and ctimes of the input files when `mesh join` was last started.
+    private var stamps: [Int] = []
+
+    /// How often to check the files, in nanoseconds. The interval is short because removing a manager host waits for guests to notice.
+    private static let interval: UInt64 = 1_000_000_000
+    private static let retryInterval: UInt64 = 5_000_000_000
+
+    /// Returns nil if there is no guest token file, which means that the launch isn't running on a guest.
+    init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: ExecutableLocator) throws(LaunchFailure)
+    {
+        guard
+            let file = GuestCertificateRenewer.tokenFileFromEnvironment
+                ?? (Directories.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
+        else { return nil }
+        guard file.hasPrefix("/") else {
+            // The value isn't shown, because it may be the token itself.
+            throw LaunchFailure(
+                "\(MeshPaths.joinFileName) is not an absolute path",
+                fix: "set it to the path of a file that contains the guest token")
+        }
+        tokenFile = file
+        self.paths = paths
+        command = [
+            try programs.meshExecutablePath("mesh"), "join", "--file", file, "--workload",
+            workload.description,
+        ]
+    }
+
+    static var tokenFileFromEnvironment: String? { Directories.environmentVariable(MeshPaths.joinFileName) }
+
+    private var lifetime: CertificateLifetime? {
+        guard
+            let issuer = FileBytes.read(paths.issuerCertificateFile).flatMap({
+                try? Certificate(canonical: $0)
+            }), issuer.isGuest,
+            Directories.exists(paths.trustBundleFile)
+        else { return nil }
+        return CertificateLifetime(of: issuer)
+    }
+
+    /// Joins the domain unless the certificate is still valid, so a guest with a valid certificate can start while no manager is
+    /// reachable. Call this before the node starts.
+    mutating func joinIfNeeded() throws(LaunchFailure) {
+        if let lifetime, WallTime.current() < lifetime.end { return }
+        guard ChildProcess.wait(for: try startJoinProcess()) == 0 else {
+            throw LaunchFailure("cannot join the domain with the token in \(tokenFile)", fix: "")
+        }
+        next = MonotonicTime.current().nanoseconds &+ GuestCertificateRenewer.interval
+    }
+
+    mutating func renewIfDue(at now: UInt64) {
+        guard now >= next else { return }
+        next = now &+ GuestCertificateRenewer.interval
+        let time: WallTime = .current()
+        var isDue: Bool { failures > 0 || lifetime.map { time >= $0.renewalTime(at: time) } != false }
+        guard process == nil, stamps != currentStamps || now >= retryAt && isDue else { return }
+        process = try? startJoinProcess()
+    }
+
+    /// Handles the exit of `child`, and returns whether it was the `mesh join` process.
+    mutating func handleChildExit(_ child: pid_t, status: Int32) -> Bool {
+        guard child == process else { return false }
+        process = nil
+        failures = status == 0 ? 0 : min(failures + 1, 12)
+        retryAt =
+            MonotonicTime.current().nanoseconds &+ GuestCertificateRenewer.retryInterval * max(failures, 1)
+        return true
+    }
+
+    func cancel() { if let process { kill(process, SIGKILL) } }
+
+    /// The inode numbers and ctimes of the token, policy and trust bundle. The certificate may need renewal if the token is
+    /// replaced, the policy cancels it, or a manager is removed.
+    private var currentStamps: [Int] {
+        [tokenFile, paths.policyFile, paths.trustBundleFile].flatMap { (path: String) -> [Int] in
+            var status = stat()
+            _ = stat(path, &status)
+            return [Int(truncatingIfNeeded: status.st_ino), status.st_ctim.tv_sec, status.st_ctim.tv_nsec]
+        }
+    }
+
+    private mutating func startJoinProcess() throws(LaunchFailure) -> pid_t {
+        stamps = currentStamps
+        return try Spawn.fork(command[0], parentDeathSignal: SIGKILL) { [command, paths] in
+            // Redirect stdin and stdout, because they belong to the workload's program.
+            dup2(open("/dev/null", O_RDONLY), STDIN_FILENO)
+            dup2(STDERR_FILENO, STDOUT_FILENO)
+            ChildProcess.execute(
+                command,
+                environment: MeshProcessEnvironment.makeEnvironmentArray(
+                    overrides: MeshProcessEnvironment.directoryVariables(paths)))
+        }
+    }
+}

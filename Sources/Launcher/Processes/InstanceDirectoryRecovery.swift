@@ -1,0 +1,68 @@
+// Detects that the instance directory was deleted, for example by a cleanup of the runtime directory, and recreates it.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+struct InstanceDirectoryRecovery {
+    /// The monotonic time at which `recreateIfIncomplete` should be called, in nanoseconds; nil if no check is pending.
+    private(set) var next: UInt64?
+    private var notice = DirectoryChangeNotifier(signal: SIGIO)
+    private var hasFailed: Bool = false
+
+    /// The delay before a check, in nanoseconds, which lets a recursive deletion finish.
+    private static let delay: UInt64 = 200_000_000
+    private static let retryDelay: UInt64 = 5_000_000_000
+
+    /// Schedules a check if `signal` is a notification about the instance directory. Returns false for any other signal.
+    mutating func handleSignal(_ signal: mesh_signal) -> Bool {
+        guard notice.isDirectoryNotification(signal) else { return false }
+        scheduleCheck()
+        return true
+    }
+
+    /// Stops watching and ignores the notification signal. A pending notification could otherwise kill the launcher with the
+    /// wrong signal when the launcher re-raises the signal that ended the program.
+    mutating func stopWatching() {
+        notice.stopWatchingAll()
+        signal(notice.signal, SIG_IGN)
+    }
+
+    mutating func scheduleCheck() {
+        next = next ?? MonotonicTime.current().nanoseconds &+ InstanceDirectoryRecovery.delay
+    }
+
+    /// Watches the directory, and recreates it if it is incomplete.
+    ///
+    /// - Returns: the new directory, if it was recreated.
+    mutating func recreateIfIncomplete(_ directory: InstanceDirectory, _ plan: LaunchPlan)
+        -> InstanceDirectory?
+    {
+        next = nil
+        // Don't retry after a failure if root launched the workload for another user, because the node has also lost that user's
+        // right to the workload's name. The missing directory makes the runner restart the launch.
+        guard !hasFailed || !plan.isForOtherUser else { return nil }
+        notice.stopWatchingAll()
+        notice.watch(directory.path, for: .deleted)
+        guard !directory.isComplete else { return nil }
+        do throws(LaunchFailure) {
+            try LaunchPreparation.makeDirectories(plan.paths, plan.account)
+            _ = try? SystemNode.selectNode(plan.paths, plan.account)
+            let renewed: InstanceDirectory = try directory.recreated(plan)
+            notice.watch(renewed.path, for: .deleted)
+            hasFailed = false
+            return renewed
+        } catch {
+            next = MonotonicTime.current().nanoseconds &+ InstanceDirectoryRecovery.retryDelay
+            if !hasFailed {
+                StandardStreams.printError(
+                    "\(directory.path) was removed and cannot be recreated: \(error.what); "
+                        + "mesh commands will not find this workload until it is restarted")
+            }
+            hasFailed = true
+            return nil
+        }
+    }
+}

@@ -1,0 +1,27 @@
+/// Delays the launcher's exit until a sidecar has accepted the exited program's last outgoing connections.
+///
+/// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
+struct PendingConnectionExitDelay {
+    /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the called workloads respond within 2 s more.
+    private static let timeout: UInt64 = 4_000_000_000
+    private static let pause: UInt64 = 2_000_000
+
+    private var deadline: UInt64?
+    /// When to check again, in nanoseconds.
+    private(set) var next: UInt64?
+
+    /// Returns whether the launcher may exit now. Prints an error if connections are still undelivered at the timeout.
+    mutating func canExit(_ sidecar: SidecarSupervisor, at now: UInt64) -> Bool {
+        // After waiting has begun, also wait for the sidecar to become ready. A sidecar that isn't ready drops its accepted
+        // connections at shutdown.
+        guard sidecar.hasWaitingCalls || deadline != nil && !sidecar.isReady else { return true }
+        let deadline: UInt64 = self.deadline ?? now &+ PendingConnectionExitDelay.timeout
+        self.deadline = deadline
+        next = now &+ PendingConnectionExitDelay.pause
+        guard now >= deadline else { return false }
+        StandardStreams.printError(
+            "the program's last connections weren't delivered: no sidecar accepted them within "
+                + "\(PendingConnectionExitDelay.timeout / 1_000_000_000) s of its exit")
+        return true
+    }
+}

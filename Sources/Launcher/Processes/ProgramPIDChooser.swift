@@ -1,0 +1,22 @@
+// Chooses the PID of the workload's program.
+//
+// A new PID namespace starts counting at 1, so every run would get the same PID. A server that had crashed would then find its
+// own PID in its PID file and assume that it is already running, and several JVMs would use the same file in /tmp/hsperfdata_*.
+
+import Glibc
+import SystemIO
+
+enum ProgramPIDChooser {
+    /// The launcher's PID is given to the program only if it exceeds this value. Low PIDs are typical of containers, where they
+    /// repeat in every run, so a random PID is used instead.
+    private static let ordinary: pid_t = 300
+    /// The pid limit that every kernel supports.
+    private static let defaultPIDMax: Int32 = 32_768
+
+    /// Makes the next process in this PID namespace get the launcher's PID, or a random one if that PID is low. On the host, the
+    /// program's PID file then refers to the launcher, which forwards signals. Does nothing if the kernel lacks support.
+    static func setNextPID(launcher: pid_t) {
+        let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
+        _ = FileBytes.writeKernelSetting("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
+    }
+}

@@ -1,0 +1,337 @@
+// Supervises a workload's sidecar across restarts.
+//
+// Theory of operation
+//
+//   first: EarlyLaunch ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
+//
+//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and
+//   receives the same messages and descriptors as the first. The backoff doubles from 10 ms to 1 s, and
+//   resets once a sidecar has been stable. Restarts are unlimited.
+//
+//   The new sidecar may be from another release, so it first reports its protocol level. A sidecar that
+//   reports none is from an early release, and gets that release's protocol.
+//
+//   After a handover, the old gateway runs alongside the new one until its last client disconnects. Callees
+//   keep one session per instance ID, so the new gateway gets a new ID. The first half of the ID, which names
+//   the directory, is unchanged.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+struct SidecarSupervisor {
+    static let backoffMinimum: UInt64 = 10_000_000
+    static let backoffMaximum: UInt64 = 1_000_000_000
+    /// How long a sidecar must have been ready for the backoff to reset, in nanoseconds.
+    static let stableUptime: UInt64 = 5_000_000_000
+    /// How long to wait for a sidecar to report its protocol level, in nanoseconds.
+    static let protocolLevelTimeout: UInt64 = 2_000_000_000
+
+    /// The sidecar's process ID; 0 if no sidecar is running.
+    private(set) var processID: pid_t
+    /// The launcher's end of the control socket; -1 if no sidecar is running.
+    private(set) var control: Int32
+    private(set) var isReady = false
+    /// When the next restart is due, in nanoseconds.
+    private var restartAt: UInt64?
+    /// When to stop waiting for the sidecar's protocol level and assume an early release; nil if not waiting.
+    private var protocolLevelDeadline: UInt64?
+    /// The sidecar's `LaunchProtocolLevel`, or 0 until it has reported one.
+    private var protocolLevel: UInt64 = 0
+    private var retained = RetainedSockets()
+
+    @Boxed private var plan: LaunchPlan
+    private let log: Int32?
+    private let digest: GrantedExecutable?
+    private var incarnation: UInt64 = 1
+    private var backoff = SidecarSupervisor.backoffMinimum
+    private var readySince: UInt64 = 0
+    /// A descriptor for the outer user namespace, in which sidecars run.
+    let userNamespace: Int32
+    private var network: (message: SidecarNetworkSetup, descriptors: [Int32])?
+    private var workload: pid_t?
+    var children = SidecarChildren()
+    /// The control sockets of old gateway sidecars that have handed over to a successor, keyed by PID.
+    private var predecessors: [pid_t: Int32] = [:]
+    /// The sidecar's instance ID after a handover; nil while it uses the original ID.
+    private var instance: InstanceID?
+
+    /// Starts supervising the first sidecar. `log` is the sidecars' log file, or nil to use the launcher's streams.
+    init(plan: LaunchPlan, first: InitialSidecarProcess, log: Int32?, digest: GrantedExecutable?) {
+        self.plan = plan
+        processID = first.processID
+        control = first.control
+        userNamespace = first.userNamespace
+        self.log = log
+        self.digest = digest
+        Descriptors.makeNonBlocking(control)
+        sendStartMessage()
+    }
+
+    /// Whether any of the program's outgoing connections is waiting for a sidecar to accept it.
+    var hasWaitingCalls: Bool { retained.hasWaitingConnection }
+
+    // MARK: Events
+
+    mutating func markReady(at now: UInt64) {
+        isReady = true
+        readySince = now
+    }
+
+    /// Stores the network's description and sends it to the sidecar.
+    ///
+    /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP device, if any.
+    mutating func setNetwork(_ message: SidecarNetworkSetup, descriptors: [Int32]) {
+        network = (message, descriptors)
+        sendNetworkDescription()
+    }
+
+    /// Sets the netlink socket that queues connection attempts in the sidecar's network namespace.
+    mutating func setConnectAttemptQueue(_ socket: Int32) {
+        retained.dials.socket = socket
+        startConnectAttemptQueue()
+    }
+
+    /// Sets the netlink socket that queues packets in the workload's network namespace.
+    mutating func setPacketQueue(_ socket: Int32) {
+        retained.packets.socket = socket
+        startPacketQueue()
+    }
+
+    mutating func setProtocolLevel(_ version: UInt64) {
+        guard protocolLevel == 0, version > 0 else { return }
+        protocolLevel = version
+        send(.speaks(LaunchProtocolLevel.own))
+        if protocolLevelDeadline != nil { resendStateToSidecar() }
+        startConnectAttemptQueue()
+        startPacketQueue()
+    }
+
+    mutating func retainSocket(_ name: String, _ descriptors: [Int32]) {
+        if let descriptor = descriptors.first { retained.retain(name, descriptor) }
+    }
+
+    mutating func releaseSocket(_ name: String) { retained.release(name) }
+
+    func resumeConnectAttempt(_ dial: UInt32) { retained.dials.setVerdict(dial, passes: true) }
+
+    func setPacketVerdict(_ packet: UInt32, passes: Bool) {
+        retained.packets.setVerdict(packet, passes: passes)
+    }
+
+    mutating func handleWorkloadStart(_ process: pid_t) {
+        workload = process
+        send(.workload(processID: process))
+    }
+
+    /// Closes the control socket after the sidecar has closed its end.
+    mutating func closeControlSocket() {
+        if control >= 0 { close(control) }
+        control = -1
+    }
+
+    mutating func startGatewayHandover(at now: UInt64) {
+        guard plan.configuration.isGateway, isReady, control >= 0 else { return }
+        predecessors[processID] = control
+        // Forget the children instead of killing them, because the old gateway still needs its HTTP process. That process exits
+        // when its channel closes.
+        children = SidecarChildren()
+        control = -1
+        var bytes = plan.instance.bytes
+        for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }
+        instance = InstanceID(bytes)
+        handleExit(at: now, isClean: true)
+    }
+
+    func stopOldGateways() {
+        for control in predecessors.values {
+            Packet.send(LauncherMessage.finish(waitStatus: 0).encoded(), to: control)
+        }
+    }
+
+    /// Resets the state of the sidecar that exited or handed over, and schedules a restart.
+    ///
+    /// - Parameter isClean: whether the sidecar stopped in order to be replaced, rather than failing.
+    mutating func handleExit(at now: UInt64, isClean: Bool) {
+        if isReady, isClean || now &- readySince >= SidecarSupervisor.stableUptime {
+            backoff = SidecarSupervisor.backoffMinimum
+        }
+        if control >= 0 { close(control) }
+        control = -1
+        processID = 0
+        protocolLevel = 0
+        protocolLevelDeadline = nil
+        retained.discardQueuedPackets()
+        children.killAll(nil)
+        isReady = false
+        restartAt = now &+ backoff
+        // If sidecars keep failing, close the retained sockets, so that the program gets errors instead of waiting indefinitely.
+        if backoff == SidecarSupervisor.backoffMaximum { retained.closeAll() }
+        backoff = min(backoff * 2, SidecarSupervisor.backoffMaximum)
+    }
+
+    // MARK: Actions
+
+    /// When to call `handleTimers`, in nanoseconds.
+    var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
+
+    /// When to restart the sidecar. Nil while the previous state store process is running, because that process locks its
+    /// directory and a new sidecar would choose a different one.
+    private var nextStart: UInt64? { children.isRunning(.state) ? nil : restartAt }
+
+    mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
+        if let protocolLevelDeadline, now >= protocolLevelDeadline {
+            retained.closeAll()
+            resendStateToSidecar()
+        }
+        if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
+    }
+
+    /// Starts a replacement sidecar. A failure is retried after the backoff.
+    private mutating func restart(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
+        restartAt = now &+ backoff
+        guard network != nil || plan.configuration.isGateway else { return }
+        let (own, childControl) = try Packet.makeSocketPair()
+        defer { close(childControl) }
+        let spawnPlan = SidecarSpawnPlan(
+            executable: plan.sidecar, control: childControl, log: log, launcher: launcher)
+        do throws(LaunchFailure) {
+            processID = try spawnPlan.start(in: userNamespace)
+        } catch {
+            close(own)
+            throw error
+        }
+        incarnation += 1
+        restartAt = nil
+        control = own
+        Descriptors.makeNonBlocking(control)
+        sendStartMessage()
+        // If sockets are retained, first wait for the sidecar's protocol level. A sidecar that can't adopt the sockets would fail
+        // to bind its own while they are open.
+        if retained.isEmpty {
+            resendStateToSidecar()
+        } else {
+            protocolLevelDeadline = now &+ SidecarSupervisor.protocolLevelTimeout
+        }
+    }
+
+    /// Sends a restarted sidecar the retained sockets, the network and the workload's process ID.
+    private mutating func resendStateToSidecar() {
+        protocolLevelDeadline = nil
+        if protocolLevel >= LaunchProtocolLevel.keeping { retained.forEachSocket { send(.kept($0), [$1]) } }
+        sendNetworkDescription()
+        if let workload { send(.workload(processID: workload)) }
+    }
+
+    private mutating func startConnectAttemptQueue() {
+        guard protocolLevel >= LaunchProtocolLevel.keeping, network != nil,
+            let dials = retained.dials.startQueueing(workloadAddress: 0)
+        else {
+            return
+        }
+        send(.dials, [dials])
+    }
+
+    private mutating func startPacketQueue() {
+        guard protocolLevel > 0 else { return }
+        guard protocolLevel >= LaunchProtocolLevel.judging else { return retained.packets.stopQueueing() }
+        if let packets = retained.packets.startQueueing(workloadAddress: plan.ownAddress.v4) {
+            send(.packets, [packets])
+        }
+    }
+
+    /// Starts a child process that the sidecar has requested.
+    ///
+    /// - Parameter descriptors: the child's end of its channel, its log, and any others that it needs. This method doesn't close them.
+    mutating func startChildProcess(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
+        guard descriptors.count >= 2 else { return }
+        var childDescriptors: [Int32] = [descriptors[0]] + descriptors[2...]
+        let arguments: [String]
+        var variables: [String] = []
+        switch kind {
+        case .stack:
+            guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
+            let own = IPv4Address(number: plan.ownAddress.v4)
+            arguments = [
+                StackProcessInterface.subcommand, network.message.datapath.rawValue, own.description,
+            ]
+            childDescriptors = [descriptors[0], tap]
+            // Stop the old stack first, so that it can't re-enable the TAP offloads.
+            children.killAll(.stack)
+            if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
+        case .scripts: arguments = [ScriptProcessInterface.subcommand]
+        case .http: arguments = [HTTPProcessInterface.subcommand]
+        case .state:
+            arguments = [StateProcessInterface.subcommand]
+            Packet.send(StateProcessInterface.receipt, to: descriptors[0])
+        }
+        let spawnPlan = SidecarChildSpawnPlan(
+            command: [plan.sidecar] + arguments, descriptors: childDescriptors, variables: variables,
+            log: descriptors[1], launcher: launcher)
+        children.start(kind, spawnPlan, in: userNamespace)
+    }
+
+    /// Handles the exit of `process`, and returns whether it was an old gateway or a child started for the sidecar.
+    mutating func handleChildExit(_ process: pid_t, status: WaitStatus) -> Bool {
+        guard let control = predecessors.removeValue(forKey: process) else {
+            return children.handleChildExit(process, status: status)
+        }
+        close(control)
+        return true
+    }
+
+    /// Makes the TAP device persistent, so that the kernel destroys it asynchronously with its namespace.
+    /// Otherwise the launcher's exit would block for about 30 ms.
+    func persistTAP() {
+        guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
+        mesh_keep_tap(tap)
+    }
+
+    /// Asks the sidecar to notify the workload's clients that the program is stopping. Returns false if the sidecar isn't ready
+    /// or doesn't support this.
+    func announceShutdown() -> Bool {
+        guard isReady, control >= 0, protocolLevel >= LaunchProtocolLevel.leaving else { return false }
+        send(.leave)
+        return true
+    }
+
+    func sendProgramExit(_ waitStatus: Int32) {
+        send(.finish(waitStatus: waitStatus))
+        stopOldGateways()
+    }
+
+    func requestFileRewrite() { if protocolLevel > 0 { send(.rewriteFiles) } }
+
+    func stopDraining() { if protocolLevel >= LaunchProtocolLevel.draining { send(.stopDraining) } }
+
+    private func sendStartMessage() {
+        send(
+            .start(
+                plan.sidecarStartMessage(
+                    incarnation: incarnation, digest: digest, currentConfiguration: reloadedConfiguration,
+                    instanceOverride: instance)))
+        guard !plan.configuration.isGateway else { return }
+        for socket in plan.published { send(.published, [socket]) }
+    }
+
+    /// The config that the previous sidecar saved, including changes from `mesh reload`. Nil for the first sidecar.
+    private var reloadedConfiguration: [UInt8]? {
+        guard incarnation > 1 else { return nil }
+        let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName
+        return FileBytes.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
+    }
+
+    private func sendNetworkDescription() {
+        guard let network else { return }
+        send(.network(network.message), network.descriptors)
+    }
+
+    /// Sends a message. A failure means that the sidecar is exiting, which is handled when it is reaped.
+    func send(_ message: LauncherMessage, _ descriptors: [Int32] = []) {
+        guard control >= 0 else { return }
+        Packet.send(message.encoded(), descriptors: descriptors, to: control)
+    }
+}
