@@ -17,7 +17,7 @@ extension Confinement {
 
     private static let lowPorts: UInt64 = 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
-    package static func enterAsSidecar() -> [SystemError] {
+    package static func applySidecarSandbox() -> [SystemError] {
         confineProcess(keepingCapabilities: sidecarCapabilities, allowing: sidecarCalls)
     }
 

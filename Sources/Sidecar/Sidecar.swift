@@ -33,10 +33,10 @@ package enum Sidecar {
         signal(SIGTERM, SIG_IGN)
         let descriptors = raiseDescriptorLimit()
         growDescriptorTable()
-        let failures = Confinement.enterAsSidecar()
+        let failures = Confinement.applySidecarSandbox()
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
-            let events: SocketEvents
-            do throws(SystemError) { events = try SocketEvents(eventLoop: loop) } catch {
+            let events: SocketEventDispatcher
+            do throws(SystemError) { events = try SocketEventDispatcher(eventLoop: loop) } catch {
                 failLaunch("cannot poll the workload's sockets: \(error)")
             }
             // Wait for the launcher's first message as late as possible, so that the setup above overlaps with the launcher's planning.
@@ -57,7 +57,7 @@ package enum Sidecar {
 
     /// Waits for the launcher's start message, and creates the driver from it.
     private static func makeDriver(on loop: any EventLoop) -> Driver {
-        guard let launch = receiveStart() else { exit(125) }
+        guard let launch = receiveStartMessage() else { exit(125) }
         do {
             let configuration = try WorkloadConfiguration(canonical: launch.configuration)
             return Driver(
@@ -68,7 +68,7 @@ package enum Sidecar {
     }
 
     /// Receives the launcher's start message. Returns nil if the launcher has exited, or the descriptor isn't a launcher's socket.
-    private static func receiveStart() -> SidecarStartParameters? {
+    private static func receiveStartMessage() -> SidecarStartParameters? {
         var count = 0
         var sender: pid_t = 0
         var received = 0
@@ -114,9 +114,9 @@ package enum Sidecar {
             runtime: launch.runtimeDirectory, state: launch.stateDirectory, config: launch.configDirectory,
             cache: launch.stateDirectory
         ).instanceDirectory(launch.instance)
-        return Logger.lines(
-            "mesh-sidecar", level: level ?? .info,
-            rotating: launch.logsToStandardError ? nil : directory + "/" + MeshPaths.sidecarLogName)
+        return Logger.makeStandardErrorLogger(
+            label: "mesh-sidecar", level: level ?? .info,
+            rotatingFileAt: launch.logsToStandardError ? nil : directory + "/" + MeshPaths.sidecarLogName)
     }
 
     /// Grows the kernel's descriptor table in advance. Call this before starting any thread: in a multithreaded process, growing

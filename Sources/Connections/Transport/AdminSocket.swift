@@ -34,7 +34,7 @@ package struct AdminResponse: Sendable {
 
     package static func json(_ status: Int = 200, _ body: (inout JSONWriter) -> Void) -> AdminResponse {
         var writer = JSONWriter()
-        writer.object(body)
+        writer.writeObject(body)
         return AdminResponse(
             status: status, contentType: "application/json",
             body: writer.bytes + [UInt8(ascii: "\n")])
@@ -73,14 +73,14 @@ package final class AdminSocket {
         path: String, on loop: any EventLoop, answer respond: @escaping AsyncResponder
     ) throws(SystemError) -> EventLoopFuture<AdminSocket> {
         let descriptor = try Socket.listenUnix(at: path, backlog: 64)
-        let state = NIOLoopBound(AdminState(respond: respond), eventLoop: loop)
+        let state = NIOLoopBound(AdminSocketSharedState(respond: respond), eventLoop: loop)
         return ServerBootstrap(group: loop)
             .childChannelInitializer { child in
                 child.eventLoop.makeCompletedFuture {
                     guard state.value.admitConnection() else { throw ChannelError.operationUnsupported }
                     let pipeline = child.pipeline.syncOperations
                     try pipeline.configureHTTPServerPipeline(withErrorHandling: true)
-                    try pipeline.addHandler(AdminHandler(state.value))
+                    try pipeline.addHandler(AdminHTTPHandler(state.value))
                 }
             }
             .withBoundSocket(descriptor)
@@ -97,7 +97,7 @@ package final class AdminSocket {
 }
 
 /// The state that the connections of one socket share.
-private final class AdminState {
+private final class AdminSocketSharedState {
     let respond: AdminSocket.AsyncResponder
     private var connectionCount = 0
 
@@ -112,17 +112,17 @@ private final class AdminState {
     func releaseConnection() { connectionCount -= 1 }
 }
 
-private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler {
+private final class AdminHTTPHandler: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
-    private let state: AdminState
+    private let state: AdminSocketSharedState
     private var head: HTTPRequestHead?
     private var body: [UInt8] = []
     private var isTooLong = false
     private var idle: Scheduled<Void>?
 
-    init(_ state: AdminState) { self.state = state }
+    init(_ state: AdminSocketSharedState) { self.state = state }
 
     func handlerRemoved(context: ChannelHandlerContext) {
         idle?.cancel()
@@ -146,7 +146,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
             self.head = nil
             // The client may have disconnected by the time the response is ready, which is harmless.
             let (channel, context) = (context.channel, context)
-            answer(head) { [self] response in
+            handleRequest(head) { [self] response in
                 guard channel.isActive else { return }
                 send(response, keepsAlive: head.isKeepAlive, context: context)
             }
@@ -157,7 +157,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
         context.close(promise: nil)
     }
 
-    private func answer(_ head: HTTPRequestHead, _ answer: @escaping (AdminResponse) -> Void) {
+    private func handleRequest(_ head: HTTPRequestHead, _ answer: @escaping (AdminResponse) -> Void) {
         if isTooLong {
             return answer(.text(413, "the body is longer than \(Limits.adminBodyBytesMaximum) bytes"))
         }

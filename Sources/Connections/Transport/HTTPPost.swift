@@ -39,14 +39,14 @@ package struct HTTPPost {
         completion: @escaping (HTTPPostResponse?) -> Void
     ) {
         let time = TimeAmount.nanoseconds(Int64(clamping: timeout.nanoseconds))
-        let bound = NIOLoopBound((self, PostState(completion)), eventLoop: loop)
+        let bound = NIOLoopBound((self, HTTPPostCompletion(completion)), eventLoop: loop)
         ClientBootstrap(group: loop)
             .connectTimeout(time)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let (post, state) = bound.value
                     try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                    try channel.pipeline.syncOperations.addHandler(PostHandler(post, state))
+                    try channel.pipeline.syncOperations.addHandler(HTTPPostHandler(post, state))
                 }
             }
             .connect(to: address)
@@ -60,7 +60,7 @@ package struct HTTPPost {
     }
 }
 
-private final class PostState {
+private final class HTTPPostCompletion {
     private var completion: ((HTTPPostResponse?) -> Void)?
 
     init(_ completion: @escaping (HTTPPostResponse?) -> Void) { self.completion = completion }
@@ -71,15 +71,15 @@ private final class PostState {
     }
 }
 
-private final class PostHandler: ChannelInboundHandler {
+private final class HTTPPostHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart
 
     private let post: HTTPPost
-    private let state: PostState
+    private let state: HTTPPostCompletion
     private var answer: HTTPPostResponse?
 
-    init(_ post: HTTPPost, _ state: PostState) {
+    init(_ post: HTTPPost, _ state: HTTPPostCompletion) {
         self.post = post
         self.state = state
     }

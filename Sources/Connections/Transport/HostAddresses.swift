@@ -10,12 +10,12 @@ package enum HostAddresses {
     /// `VirtualAddressRange.original`. Bridge addresses come last, because they mostly lead to containers.
     ///
     /// - Parameter isDual: whether to include IPv6 addresses.
-    package static func all(isDual: Bool) -> [IPAddress] {
+    package static func all(includingIPv6 isDual: Bool) -> [IPAddress] {
         guard let devices = try? System.enumerateDevices() else { return [] }
         let bridges = Set(
             devices.filter { access("/sys/class/net/\($0.name)/bridge", F_OK) == 0 }
                 .compactMap { $0.address.flatMap { Endpoint($0)?.address } })
-        func order(_ address: IPAddress) -> (Int, Int, String) {
+        func sortKey(_ address: IPAddress) -> (Int, Int, String) {
             (bridges.contains(address) ? 1 : 0, address.bytes.count, address.description)
         }
         return devices.compactMap { $0.address.flatMap { Endpoint($0)?.address } }
@@ -24,7 +24,7 @@ package enum HostAddresses {
                 return v4 >> 24 != 127 && v4 >> 16 != 0xA9FE
                     && VirtualAddressRange(containing: v4) != .original
             }
-            .sorted { order($0) < order($1) }
+            .sorted { sortKey($0) < sortKey($1) }
     }
 
     /// Returns whether an IPv6 address is neither loopback nor link-local. A link-local address is unusable without an interface name.
@@ -36,6 +36,6 @@ package enum HostAddresses {
     /// host's addresses.
     package static func reachableEndpoints(at endpoint: Endpoint) -> [Endpoint] {
         guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
-        return all(isDual: endpoint.address.v4 == nil).map { Endpoint($0, endpoint.port) }
+        return all(includingIPv6: endpoint.address.v4 == nil).map { Endpoint($0, endpoint.port) }
     }
 }

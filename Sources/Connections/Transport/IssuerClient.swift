@@ -28,7 +28,7 @@ package final class IssuerClient {
 
     private let path: String
     private let eventLoop: any EventLoop
-    private var exchanges: [ObjectIdentifier: IssuerExchange] = [:]
+    private var exchanges: [ObjectIdentifier: PendingCertificateRequest] = [:]
 
     /// Creates a client for the issuer's Unix socket.
     ///
@@ -48,7 +48,7 @@ package final class IssuerClient {
         _ request: IssuerRequest, signedBy key: SigningKeyPair, timeout: TimeAmount = .seconds(10),
         completion: @escaping Completion
     ) {
-        let exchange = IssuerExchange(path: path, request: request, key: key, eventLoop: eventLoop)
+        let exchange = PendingCertificateRequest(path: path, request: request, key: key, eventLoop: eventLoop)
         exchanges[ObjectIdentifier(exchange)] = exchange
         exchange.start(timeout: timeout) { [unowned exchange] result in
             self.exchanges[ObjectIdentifier(exchange)] = nil
@@ -63,11 +63,11 @@ package final class IssuerClient {
 }
 
 /// A single certificate request, and the connection on which its response is awaited.
-private final class IssuerExchange {
+private final class PendingCertificateRequest {
     private let request: IssuerRequest
     private let signed: [UInt8]
     private let eventLoop: any EventLoop
-    private var socket: FrameSocket!
+    private var socket: ReconnectingFrameSocket!
     private var timer: Scheduled<Void>?
     private var completion: IssuerClient.Completion?
     private var problem = "no response"
@@ -76,7 +76,7 @@ private final class IssuerExchange {
         self.request = request
         self.eventLoop = eventLoop
         signed = request.signed(by: key)
-        socket = FrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
+        socket = ReconnectingFrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
             [unowned self] in handle($0)
         }
     }
@@ -95,7 +95,7 @@ private final class IssuerExchange {
         socket.close()
     }
 
-    private func handle(_ event: FrameSocket.Event) {
+    private func handle(_ event: ReconnectingFrameSocket.Event) {
         switch event {
         case .connected: socket.send(signed)
         case .disconnected(let reason): problem = reason

@@ -25,11 +25,11 @@ package struct JSONWriter: Sendable {
 
     // MARK: Objects and arrays
 
-    package mutating func object(_ body: (inout JSONWriter) -> Void) {
+    package mutating func writeObject(_ body: (inout JSONWriter) -> Void) {
         writeDelimited(UInt8(ascii: "{"), UInt8(ascii: "}"), body)
     }
 
-    package mutating func array<T>(_ items: some Sequence<T>, _ body: (inout JSONWriter, T) -> Void) {
+    package mutating func writeArray<T>(_ items: some Sequence<T>, _ body: (inout JSONWriter, T) -> Void) {
         writeDelimited(UInt8(ascii: "["), UInt8(ascii: "]")) { writer in
             for item in items { body(&writer, item) }
         }
@@ -50,7 +50,7 @@ package struct JSONWriter: Sendable {
 
     package mutating func member(_ key: StaticString, _ value: String?) {
         writeKey(key)
-        if let value { self.value(value) } else { null() }
+        if let value { self.value(value) } else { writeNull() }
     }
 
     package mutating func member(_ key: StaticString, _ value: some BinaryInteger) {
@@ -65,32 +65,32 @@ package struct JSONWriter: Sendable {
 
     package mutating func member(_ key: StaticString, _ body: (inout JSONWriter) -> Void) {
         writeKey(key)
-        object(body)
+        writeObject(body)
     }
 
     package mutating func member<T>(
         _ key: StaticString, array items: some Sequence<T>, _ body: (inout JSONWriter, T) -> Void
     ) {
         writeKey(key)
-        array(items, body)
+        writeArray(items, body)
     }
 
     /// Writes a member whose value is the bytes in lowercase hexadecimal, or null.
     package mutating func member(_ key: StaticString, hex: [UInt8]?) {
         writeKey(key)
-        if let hex { value(hex: hex) } else { null() }
+        if let hex { value(hex: hex) } else { writeNull() }
     }
 
     package mutating func member(_ key: StaticString, strings: some Sequence<String>) {
         writeKey(key)
-        array(strings) { $0.value($1) }
+        writeArray(strings) { $0.value($1) }
     }
 
     /// Writes a member's key and the colon.
     ///
     /// - Parameter key: a key that needs no escaping.
     private mutating func writeKey(_ key: StaticString) {
-        append(atMost: key.utf8CodeUnitCount + 3) { text in
+        appendWithComma(atMost: key.utf8CodeUnitCount + 3) { text in
             let end = key.utf8CodeUnitCount &+ 1
             (text + 1).update(from: key.utf8Start, count: end &- 1)
             (text[0], text[end], text[end &+ 1]) = (
@@ -104,12 +104,12 @@ package struct JSONWriter: Sendable {
 
     package mutating func value(_ text: String) {
         writeCommaIfNeeded()
-        quote(text)
+        writeQuoted(text)
         needsComma = true
     }
 
     package mutating func value(hex: [UInt8]) {
-        append(atMost: 2 * hex.count + 2) { text in
+        appendWithComma(atMost: 2 * hex.count + 2) { text in
             var end = 1
             for byte in hex {
                 (text[end], text[end &+ 1]) = (Hex.digit(byte >> 4), Hex.digit(byte & 15))
@@ -122,27 +122,27 @@ package struct JSONWriter: Sendable {
     }
 
     package mutating func value(_ number: some BinaryInteger) {
-        literal(String(number))
+        writeLiteral(String(number))
     }
 
     /// Writes a `UInt64` member. This overload avoids generic code for the type of most numbers in a flow record.
     package mutating func member(_ key: StaticString, _ value: UInt64) {
         writeKey(key)
-        append(atMost: UInt64.digitsMaximum) {
+        appendWithComma(atMost: UInt64.digitsMaximum) {
             value.writeDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
         }
         needsComma = true
     }
 
     package mutating func value(_ truth: Bool) {
-        literal(truth ? "true" : "false")
+        writeLiteral(truth ? "true" : "false")
     }
 
-    package mutating func null() {
-        literal("null")
+    package mutating func writeNull() {
+        writeLiteral("null")
     }
 
-    private mutating func literal(_ text: String) {
+    private mutating func writeLiteral(_ text: String) {
         writeCommaIfNeeded()
         bytes += text.utf8
         needsComma = true
@@ -152,7 +152,7 @@ package struct JSONWriter: Sendable {
 
     /// Appends a comma if needed, followed by the output of `write`, in one step. `write` returns the number of bytes that it wrote.
     @inline(__always)
-    private mutating func append(atMost count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int) {
+    private mutating func appendWithComma(atMost count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count + 1) { room in
             guard let start = room.baseAddress else { return }
             let comma = needsComma ? 1 : 0
@@ -167,26 +167,26 @@ package struct JSONWriter: Sendable {
         needsComma = false
     }
 
-    private mutating func quote(_ text: String) {
+    private mutating func writeQuoted(_ text: String) {
         var text = text
-        text.withUTF8 { quote($0) }
+        text.withUTF8 { writeQuoted($0) }
     }
 
     /// Appends `text` as a quoted JSON string. The text is first scanned for bytes that need escaping, because almost no text has any.
-    private mutating func quote(_ text: UnsafeBufferPointer<UInt8>) {
+    private mutating func writeQuoted(_ text: UnsafeBufferPointer<UInt8>) {
         bytes.append(UInt8(ascii: "\""))
         defer { bytes.append(UInt8(ascii: "\"")) }
         // Scan without an early exit, so that the compiler can vectorize the loop.
         let found = text.reduce(UInt8(0)) { $0 | (JSONWriter.needsEscaping($1) ? 1 : 0) }
         guard found != 0 else { return bytes.append(contentsOf: text) }
-        for byte in text { JSONWriter.needsEscaping(byte) ? escape(byte) : bytes.append(byte) }
+        for byte in text { JSONWriter.needsEscaping(byte) ? writeEscaped(byte) : bytes.append(byte) }
     }
 
     private static func needsEscaping(_ byte: UInt8) -> Bool {
         byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") || byte == 0x7F
     }
 
-    private mutating func escape(_ byte: UInt8) {
+    private mutating func writeEscaped(_ byte: UInt8) {
         bytes.append(UInt8(ascii: "\\"))
         switch byte {
         case UInt8(ascii: "\""), UInt8(ascii: "\\"): bytes.append(byte)

@@ -40,7 +40,7 @@ package final class NodeClient {
     private let instanceDirectory: String
     private let launcherProcessID: Int32
     private let report: (Event) -> Void
-    private var socket: FrameSocket!
+    private var socket: ReconnectingFrameSocket!
     /// The chains received on this connection, by the leaf's hash.
     private var chains: [[UInt8]: [[UInt8]]] = [:]
     private var waiting: [(certificateHash: [UInt8], bytes: [UInt8])] = []
@@ -60,7 +60,7 @@ package final class NodeClient {
         self.instanceDirectory = instanceDirectory
         self.launcherProcessID = launcherProcessID
         self.report = report
-        socket = FrameSocket(path: path, eventLoop: eventLoop) { [unowned self] in handle($0) }
+        socket = ReconnectingFrameSocket(path: path, eventLoop: eventLoop) { [unowned self] in handle($0) }
     }
 
     package func start() { socket.start() }
@@ -81,7 +81,7 @@ package final class NodeClient {
         if send(hasRegistered ? .renew(registration) : .register(registration)) { hasRegistered = true }
     }
 
-    package func withdraw(tombstone: [UInt8]) { send(.withdraw(tombstone: tombstone)) }
+    package func withdrawAnnouncements(tombstone: [UInt8]) { send(.withdraw(tombstone: tombstone)) }
 
     package func subscribe(_ topic: TopicID) { send(.subscribe(topic)) }
 
@@ -96,7 +96,7 @@ package final class NodeClient {
 
     // MARK: Messages from the node
 
-    private func handle(_ event: FrameSocket.Event) {
+    private func handle(_ event: ReconnectingFrameSocket.Event) {
         switch event {
         case .connected:
             chains.removeAll()

@@ -10,10 +10,10 @@
 //   Anyone who can reach the port can open connections as fast as one core can send them. Creating a NIO channel
 //   for each would cost the event loop more than it costs the attacker, and legitimate peers would queue behind
 //   them in the kernel. Here a connection costs three system calls: accept, recv with MSG_PEEK, and close. Its
-//   only memory is a slot (`HandshakeSlots`); its bytes stay in the kernel, which limits them. `FirstFlightGate`
+//   only memory is a slot (`PendingHandshakeLimiter`); its bytes stay in the kernel, which limits them. `FirstHandshakeMessageFilter`
 //   validates the bytes, and the session later reads and validates them again.
 //
-//   Another process may also pass in connections that it accepted on its own port (`receiveConnections(from:)`). They are
+//   Another process may also pass in connections that it accepted on its own port (`receiveConnections(overUnixSocket:)`). They are
 //   checked in the same way.
 //
 //   The thread starts when the first keys arrive; until then, connections wait in the kernel. At most
@@ -31,10 +31,10 @@ import SystemIO
 package final class PeerAcceptor: @unchecked Sendable {
     private let lock = ThreadLock()
     private let listeners: [Int32]
-    private let capacity: HandshakeCapacity
+    private let capacity: HandshakeLimits
     private let admit: @Sendable (Int32) -> Void
     private let refuse: (@Sendable (Int32) -> Void)?
-    private var keys: FirstFlightKeys?
+    private var keys: HandshakeTagKeys?
     private var hasStarted = false
     private var isClosed = false
     /// The Unix sockets over which other processes pass accepted connections.
@@ -47,12 +47,12 @@ package final class PeerAcceptor: @unchecked Sendable {
     ///
     /// - Parameters:
     ///   - listeners: non-blocking listening sockets, which this object closes.
-    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `releasePendingSlot` once it
+    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `releasePendingConnectionSlot` once it
     ///     processes the socket.
     ///   - refuse: called on the acceptor thread just before a socket with an invalid first flight is closed. Unauthenticated
     ///     peers control how often this happens.
     package init(
-        _ listeners: [Int32], capacity: HandshakeCapacity = HandshakeCapacity(),
+        _ listeners: [Int32], capacity: HandshakeLimits = HandshakeLimits(),
         admit: @escaping @Sendable (Int32) -> Void, refuse: (@Sendable (Int32) -> Void)? = nil
     ) {
         self.listeners = listeners
@@ -62,7 +62,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     }
 
     /// Sets the keys that a peer's first handshake message must match, and starts the thread on the first call.
-    package func setKeys(_ keys: FirstFlightKeys) throws(SystemError) {
+    package func setHandshakeKeys(_ keys: HandshakeTagKeys) throws(SystemError) {
         let isFirst = lock.withLock {
             self.keys = keys
             defer { hasStarted = true }
@@ -71,13 +71,13 @@ package final class PeerAcceptor: @unchecked Sendable {
         guard isFirst else { return }
         let epoll = mesh_epoll_create()
         guard epoll >= 0 else { throw SystemError("epoll_create1") }
-        try startThread(named: "mesh-accept") { self.serve(keys, epoll) }
+        try startThread(named: "mesh-accept") { self.runAcceptLoop(initialKeys: keys, epoll: epoll) }
     }
 
     /// Also receives connections over this Unix socket, one descriptor with each byte, until its other end closes.
     ///
     /// - Parameter giver: a non-blocking socket, which this object closes.
-    package func receiveConnections(from giver: Int32) {
+    package func receiveConnections(overUnixSocket giver: Int32) {
         lock.withLock {
             guard !isClosed else {
                 _ = Glibc.close(giver)
@@ -88,7 +88,7 @@ package final class PeerAcceptor: @unchecked Sendable {
         }
     }
 
-    package func releasePendingSlot() { lock.withLock { waiting -= 1 } }
+    package func releasePendingConnectionSlot() { lock.withLock { waiting -= 1 } }
 
     /// Stops accepting connections and closes the listeners.
     package func close() {
@@ -109,9 +109,9 @@ package final class PeerAcceptor: @unchecked Sendable {
 
     // MARK: Acceptor thread
 
-    private func serve(_ first: FirstFlightKeys, _ epoll: Int32) {
+    private func runAcceptLoop(initialKeys first: HandshakeTagKeys, epoll: Int32) {
         var loop = AcceptorLoop(
-            epoll, FirstFlightGate(first), capacity,
+            epoll, FirstHandshakeMessageFilter(first), capacity,
             admit: { [self] socket in
                 let hasRoom = lock.withLock {
                     guard waiting < capacity.handshaking else { return false }
@@ -126,7 +126,9 @@ package final class PeerAcceptor: @unchecked Sendable {
             for giver in givers { mesh_epoll_want(epoll, giver, AcceptorLoop.readable, 0) }
         }
         // Read the keys after each wait, because the handshake message that wakes the thread may use newer keys.
-        while loop.runOnce({ [self] in lock.withLock { isClosed ? nil : keys.map { ($0, givers) } } }) {
+        while loop.pollOnce(currentState: { [self] in
+            lock.withLock { isClosed ? nil : keys.map { ($0, givers) } }
+        }) {
             if loop.goneGivers.isEmpty { continue }
             lock.withLock {
                 givers.subtract(loop.goneGivers)
@@ -150,12 +152,12 @@ private struct AcceptorLoop {
     private var listeners: [Int32] = []
     /// The descriptor-passing sockets whose other end has closed, and that haven't been closed here yet.
     var goneGivers: Set<Int32> = []
-    private var gate: FirstFlightGate
-    private var slots: HandshakeSlots<Int32>
+    private var gate: FirstHandshakeMessageFilter
+    private var slots: PendingHandshakeLimiter<Int32>
     private let admit: (Int32) -> Void
     private let refuse: ((Int32) -> Void)?
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 64)
-    private var flight = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
+    private var flight = [UInt8](repeating: 0, count: FirstHandshakeMessageFilter.byteCount)
 
     /// The maximum number of connections accepted in one batch before earlier ones are checked again.
     private static let batch = 64
@@ -165,14 +167,14 @@ private struct AcceptorLoop {
     private static let edge: UInt32 = 1 << 31
 
     init(
-        _ epoll: Int32, _ gate: FirstFlightGate, _ capacity: HandshakeCapacity,
+        _ epoll: Int32, _ gate: FirstHandshakeMessageFilter, _ capacity: HandshakeLimits,
         admit: @escaping (Int32) -> Void, refuse: ((Int32) -> Void)?
     ) {
         self.epoll = epoll
         self.gate = gate
         self.admit = admit
         self.refuse = refuse
-        slots = HandshakeSlots(capacity: capacity)
+        slots = PendingHandshakeLimiter(capacity: capacity)
     }
 
     mutating func listen(to listeners: [Int32]) {
@@ -181,17 +183,21 @@ private struct AcceptorLoop {
     }
 
     /// Waits for events and handles them. Returns false once `newest` returns nil, which means that the acceptor was closed.
-    mutating func runOnce(_ newest: () -> (keys: FirstFlightKeys, givers: Set<Int32>)?) -> Bool {
+    mutating func pollOnce(currentState newest: () -> (keys: HandshakeTagKeys, givers: Set<Int32>)?) -> Bool {
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), slots.silentCount > 0 ? 1_000 : -1)
         guard let (keys, givers) = newest() else { return false }
         gate.setKeys(keys)
         let events = ready.prefix(Int(max(0, count))).map(\.descriptor)
         // Handle existing connections first. Accepting a new connection can evict an old one and reuse its descriptor number.
         for socket in events where !listeners.contains(socket) {
-            if givers.contains(socket) { receive(from: socket) } else { recheckConnection(at: socket) }
+            if givers.contains(socket) {
+                receivePassedConnections(from: socket)
+            } else {
+                recheckConnection(at: socket)
+            }
         }
         for socket in events where listeners.contains(socket) { accept(from: socket) }
-        for late in slots.expire(at: MonotonicTime.current()) { Socket.abort(late) }
+        for late in slots.removeTimedOutConnections(at: MonotonicTime.current()) { Socket.abort(late) }
         return true
     }
 
@@ -206,23 +212,25 @@ private struct AcceptorLoop {
                 return
             }
             let source = ConnectionSource(endpoint?.address ?? IPAddress(v4: 0))
-            guard slots.passesRateLimit(source, at: now) else {
+            guard slots.consumeRateLimitToken(source, at: now) else {
                 Socket.abort(socket)
                 continue
             }
-            switch checkFirstFlight(socket) {
+            switch checkFirstHandshakeMessage(socket) {
             case .passes: admit(socket)
             case .refused:
                 refuse?(socket)
                 Glibc.close(socket)
             case .incomplete:
-                for old in slots.addSilent(socket, from: source, at: now) { Socket.abort(old) }
+                for old in slots.addConnectionAwaitingFirstMessage(socket, from: source, at: now) {
+                    Socket.abort(old)
+                }
                 mesh_epoll_want(epoll, socket, Self.readable | Self.peerClosed | Self.edge, 0)
             }
         }
     }
 
-    private mutating func receive(from giver: Int32) {
+    private mutating func receivePassedConnections(from giver: Int32) {
         while true {
             var byte = UInt8(0)
             var socket = Int32(-1)
@@ -239,13 +247,13 @@ private struct AcceptorLoop {
             guard count == 1 else { continue }
             // Don't wait for more bytes, because the process that passed the socket has already seen the complete first handshake
             // message.
-            if checkFirstFlight(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
+            if checkFirstHandshakeMessage(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
         }
     }
 
     /// Rechecks a waiting connection that has received bytes or was closed.
     private mutating func recheckConnection(at socket: Int32) {
-        switch checkFirstFlight(socket) {
+        switch checkFirstHandshakeMessage(socket) {
         case .incomplete: break
         case .passes:
             slots.remove(socket)
@@ -260,14 +268,14 @@ private struct AcceptorLoop {
 
     /// Validates the connection's first handshake message without consuming it. Because the bytes stay unread, closing a refused
     /// connection sends a reset.
-    private mutating func checkFirstFlight(_ socket: Int32) -> FirstFlightGate.Verdict {
+    private mutating func checkFirstHandshakeMessage(_ socket: Int32) -> FirstHandshakeMessageFilter.Verdict {
         let count = recv(socket, &flight, flight.count, Int32(MSG_PEEK))
         guard count > 0 else { return count < 0 && errno == EAGAIN ? .incomplete : .refused }
         return flight.withUnsafeBytes { gate.check(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
     }
 
     mutating func close() {
-        for socket in slots.removeAllSilent() { Socket.abort(socket) }
+        for socket in slots.removeAllAwaitingFirstMessage() { Socket.abort(socket) }
         Glibc.close(epoll)
     }
 }

@@ -11,7 +11,7 @@ extension PeerLink {
     /// - Parameter local: a connected Unix socket to try first. The link takes ownership of it.
     package static func dial(
         id: LinkID, target: DialTarget, credential: Credential, local: Int32? = nil,
-        on sockets: SocketEvents, delegate: any PeerLinkDelegate
+        on sockets: SocketEventDispatcher, delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
         link.target = target
@@ -19,7 +19,7 @@ extension PeerLink {
         link.remaining = target.endpoints + target.relays
         link.dialledAt = MonotonicTime.current()
         link.eventLoop.assumeIsolated().execute {
-            if let local { link.handleConnected(local, nil, .direct) } else { link.dialNext() }
+            if let local { link.handleConnected(local, nil, .direct) } else { link.dialNextEndpoint() }
         }
         return link
     }
@@ -28,14 +28,15 @@ extension PeerLink {
     ///
     /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
     package static func initiateOverCallback(
-        id: LinkID, target: DialTarget, credential: Credential, over socket: Int32, on sockets: SocketEvents,
+        id: LinkID, target: DialTarget, credential: Credential, over socket: Int32,
+        on sockets: SocketEventDispatcher,
         delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
         link.target = target
         link.credential = credential
         link.path = .calledBack
-        link.adopt(socket)
+        link.adoptSocketAndStartHandshake(socket)
         return link
     }
 
@@ -44,17 +45,17 @@ extension PeerLink {
     /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
     @discardableResult
     package static func accept(
-        id: LinkID, socket: Int32, credentials: CredentialSource, path: LinkPath = .direct,
-        on sockets: SocketEvents, delegate: any PeerLinkDelegate
+        id: LinkID, socket: Int32, credentials: CredentialSource, path: SessionConnectionPath = .direct,
+        on sockets: SocketEventDispatcher, delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
         link.credentials = credentials
         link.path = path
-        link.adopt(socket)
+        link.adoptSocketAndStartHandshake(socket)
         return link
     }
 
-    private func adopt(_ descriptor: Int32) {
+    private func adoptSocketAndStartHandshake(_ descriptor: Int32) {
         let socket = LinkSocket(descriptor, sockets, user: self)
         self.socket = socket
         socket.startWatching()
@@ -63,7 +64,7 @@ extension PeerLink {
 
     // MARK: Dialling
 
-    func dialNext() {
+    func dialNextEndpoint() {
         nextDial?.cancel()
         nextDial = nil
         guard phase == .connecting, let target else { return }
@@ -74,7 +75,7 @@ extension PeerLink {
         }
         let isRelay = target.relays.contains(endpoint)
         if isRelay, attempts > 0 || target.awaitsCall, let wait = remainingRelayDelay(target) {
-            return dialLater(wait)
+            return scheduleNextDial(after: wait)
         }
         remaining.removeFirst()
         attempts += 1
@@ -84,10 +85,10 @@ extension PeerLink {
             case .success(let socket): handleConnected(socket, endpoint, isRelay ? .relayed : .direct)
             case .failure(let error):
                 recordDialError("\(endpoint): \(error)", of: endpoint, isRelay: isRelay)
-                dialNext()
+                dialNextEndpoint()
             }
         }
-        dialLater(PeerLink.dialPause)
+        scheduleNextDial(after: PeerLink.dialPause)
     }
 
     /// Returns the remaining delay before relays may be dialled, or nil if it has passed.
@@ -97,18 +98,18 @@ extension PeerLink {
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
     }
 
-    private func dialLater(_ pause: TimeAmount) {
-        nextDial = eventLoop.assumeIsolated().scheduleTask(in: pause) { self.dialNext() }
+    private func scheduleNextDial(after pause: TimeAmount) {
+        nextDial = eventLoop.assumeIsolated().scheduleTask(in: pause) { self.dialNextEndpoint() }
     }
 
-    private func handleConnected(_ socket: Int32, _ endpoint: Endpoint?, _ path: LinkPath) {
+    private func handleConnected(_ socket: Int32, _ endpoint: Endpoint?, _ path: SessionConnectionPath) {
         guard phase == .connecting else {
             if phase == .handshaking, let endpoint { remaining.append(endpoint) }
             Glibc.close(socket)
             return
         }
         self.path = path
-        adopt(socket)
+        adoptSocketAndStartHandshake(socket)
     }
 
     /// Records a dial error for display. Errors at the peer's own addresses take precedence over those at relays or loopback,
@@ -138,13 +139,13 @@ extension PeerLink {
                 makeEphemeral: PeerLink.makeEphemeralKey, at: now)
         }
         flush()
-        armTimer()
+        scheduleSessionTimer()
     }
 
     private static let ciphers = RecordCiphers.ofThisProcessor
 
-    private static var hybrid: HybridAgreement {
-        HybridAgreement(library: { MLKEM.system }, makeSeed: SecretBytes.random(count:))
+    private static var hybrid: HybridKeyAgreement {
+        HybridKeyAgreement(library: { MLKEM.system }, makeSeed: SecretBytes.random(count:))
     }
 
     private static func makeEphemeralKey() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
@@ -160,7 +161,7 @@ extension PeerLink {
         session = nil
         phase = .connecting
         partial.clear()
-        dialNext()
+        dialNextEndpoint()
     }
 
     // MARK: Closing
@@ -236,7 +237,7 @@ extension PeerLink {
 
     /// Sets the timer for the session's next deadline. A timer that is already set for an earlier time is kept, and is set again
     /// when it fires.
-    func armTimer() {
+    func scheduleSessionTimer() {
         guard phase == .handshaking || phase == .established, let deadline = session?.nextDeadline
         else { return }
         if let timerDeadline, timer != nil, timerDeadline <= deadline { return }
@@ -245,17 +246,17 @@ extension PeerLink {
         let duration = deadline - MonotonicTime.current()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: duration.nanoseconds) + 1_000_000)
-        ) { self.timerFired() }
+        ) { self.handleSessionTimer() }
     }
 
-    private func timerFired() {
+    private func handleSessionTimer() {
         timer = nil
         timerDeadline = nil
         guard session != nil, phase == .handshaking || phase == .established else { return }
         do throws(SessionError) {
             try session?.handleTimers(at: Now.current())
             scheduleFlushIfPending()
-            armTimer()
+            scheduleSessionTimer()
         } catch { fail(error) }
     }
 }

@@ -24,7 +24,7 @@ extension PeerLink {
     /// stays open.
     package func passSocket(_ descriptor: Int32, on id: StreamID) {
         session?.send(.socket(id))
-        socket?.queueDescriptor(descriptor)
+        socket?.queueDescriptorForSending(descriptor)
         scheduleFlush()
     }
 
@@ -34,7 +34,7 @@ extension PeerLink {
         }
         if let stream = streams[id] {
             stream.end.receiveSocket(descriptor)
-        } else if session?.isDatagram(id) == false {
+        } else if session?.isDatagramStream(id) == false {
             borrowed[id] = descriptor
         } else {
             Glibc.close(descriptor)

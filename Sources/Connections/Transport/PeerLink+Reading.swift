@@ -5,7 +5,7 @@ import SidecarProtocol
 import SystemIO
 
 extension PeerLink: LinkSocketHandler {
-    func socketRead(_ input: inout ByteBuffer) {
+    func socketDidRead(_ input: inout ByteBuffer) {
         guard phase == .handshaking || phase == .established else { return }
         let now = Now.current()
         tally.reads &+= 1
@@ -14,16 +14,16 @@ extension PeerLink: LinkSocketHandler {
         plaintext.clear(minimumCapacity: input.readableBytes + partial.readableBytes)
         do throws(SessionError) {
             try decryptRecords(&input, at: now)
-            dispatch()
+            dispatchPendingEvents()
         } catch {
-            dispatch()
+            dispatchPendingEvents()
             fail(error)
         }
         currentRead = nil
         scheduleFlushIfPending()
     }
 
-    func socketHasRoom() { if hasQueuedOutput { scheduleFlush() } }
+    func socketDidBecomeWritable() { if hasQueuedOutput { scheduleFlush() } }
 
     func socketClosed(_ socket: LinkSocket, _ why: String) {
         guard self.socket === socket else { return }
@@ -106,41 +106,41 @@ extension PeerLink: LinkSocketHandler {
 
     // MARK: Frames
 
-    private func dispatch() {
+    private func dispatchPendingEvents() {
         var events: [(event: SessionEvent, base: Int)] = []
         swap(&events, &self.events)
         for index in events.indices {
             guard phase == .handshaking || phase == .established else { break }
-            dispatch(events[index].event, from: events[index].base)
+            dispatchEvent(events[index].event, recordOffset: events[index].base)
         }
         events.removeAll(keepingCapacity: events.capacity <= 256)
         swap(&events, &self.events)
         for stream in touched {
             stream.isTouched = false
-            if !stream.isGone { stream.end.receiveComplete() }
+            if !stream.isGone { stream.end.receivedBatchDidEnd() }
         }
         touched.removeAll(keepingCapacity: touched.capacity <= 256)
     }
 
-    private func dispatch(_ event: SessionEvent, from base: Int) {
+    private func dispatchEvent(_ event: SessionEvent, recordOffset base: Int) {
         switch event {
         case .data(let id, let range):
             // Check the stream again, because handling an earlier event may have closed it or revoked its permit.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            markForFlush(stream)
+            markStreamAsHavingReceivedData(stream)
             stream.end.receive(payload)
         case .datagram(let id, let range):
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            markForFlush(stream)
+            markStreamAsHavingReceivedData(stream)
             stream.end.receiveDatagram(payload)
         case .end(let id):
             streams[id]?.end.receiveEndOfStream()
             removeStreamIfClosed(id)
-        case .credit(let id): handleCredit(id)
+        case .credit(let id): handleFlowControlCredit(id)
         case .cut(let id, let reason): handleStreamReset(id, reason)
         case .control(let frame): dispatch(frame)
         case .answered(let number): pings.removeValue(forKey: number)?.complete(at: readTime)
@@ -150,7 +150,7 @@ extension PeerLink: LinkSocketHandler {
             delegate?.linkEstablished(self, peer)
         case .renewed(let peer):
             self.peer = peer
-            delegate?.linkRenewed(self, peer)
+            delegate?.linkDidReauthenticate(self, peer)
         }
     }
 
@@ -161,10 +161,10 @@ extension PeerLink: LinkSocketHandler {
         case .goodbye(let reason):
             delegate?.link(self, received: frame)
             terminate(reason, "the peer closed the session")
-        case .port(let stream, let port): streams[stream]?.end.setDatagramPort(ofPort: port)
+        case .port(let stream, let port): streams[stream]?.end.setDatagramPort(port)
         case .socket(let stream): receivePassedSocket(for: stream)
         case .borrows(let hasRoom): isPeerBorrowing = hasRoom
-        case .account(let stream, let account): streams[stream]?.end.receiveAccount(account)
+        case .account(let stream, let account): streams[stream]?.end.handlePassedSocketReport(account)
         case .finishesStreams: finishesStreams = true
         case .accepted(let stream):
             streams[stream]?.isAccepted = true
@@ -182,7 +182,7 @@ extension PeerLink: LinkSocketHandler {
         stream?.end.receiveReset(reason)
     }
 
-    private func markForFlush(_ stream: LinkStream) {
+    private func markStreamAsHavingReceivedData(_ stream: LinkStream) {
         guard !stream.isTouched else { return }
         stream.isTouched = true
         touched.append(stream)

@@ -29,7 +29,7 @@ struct DeliveryOffsets {
 
 extension PeerLink {
     /// Returns whether the peer's program has accepted the stream's connection. Until then, a reset discards the stream's bytes.
-    package func isAccepted(_ id: StreamID) -> Bool { streams[id]?.isAccepted ?? true }
+    package func isStreamAccepted(_ id: StreamID) -> Bool { streams[id]?.isAccepted ?? true }
 
     /// Returns the number of a stream's bytes that are queued for flow-control credit or for the stream's turn to send.
     package func queuedByteCount(on id: StreamID) -> Int { streams[id]?.queue?.readableBytes ?? 0 }
@@ -47,14 +47,14 @@ extension PeerLink {
         // Don't rely on TCP acknowledgements on a relayed path, because a relay acknowledges bytes that it hasn't forwarded yet.
         let received: Int = path == .relayed ? receipts.confirmed : max(receipts.confirmed, acknowledged)
         guard received < last else { return (0, false) }
-        requestConfirmation()
+        requestReceiptConfirmation()
         let bytes: Int = received < receipts.dataEnd ? max(1, receipts.dataEnd - acknowledged) : 0
         return (bytes, received < receipts.signalEnd)
     }
 
     /// Sends a ping whose answer confirms receipt of everything written so far. On a direct path this only avoids waiting for a
     /// delayed ACK.
-    private func requestConfirmation() {
+    private func requestReceiptConfirmation() {
         guard !receipts.isConfirming else { return }
         receipts.isConfirming = true
         let position: Int = receipts.written

@@ -3,9 +3,9 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-extension PeerLink: TurnHandler {
+extension PeerLink: LoopIterationEndHandler {
     /// Sends the workload's payload on a stream. The bytes are always accepted, or discarded if the stream is closed. After a
-    /// result of false, stop reading from the local socket until `LocalStreamHandler.becameSendable` is called.
+    /// result of false, stop reading from the local socket until `LocalStreamHandler.streamDidBecomeWritable` is called.
     package func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
         guard bytes.readableBytes > 0, let stream = streams[id], !stream.wantsFinish else { return true }
         if stream.queue != nil {
@@ -15,26 +15,27 @@ extension PeerLink: TurnHandler {
             return false
         }
         let isSmall = bytes.readableBytes <= Session.coalescedBytesMaximum
-        if !isSmall { socket?.adjustPace() }
+        if !isSmall { socket?.updateSendPacing() }
         if isSmall || (waiting.isEmpty && !isOutputFull) {
             var rest = bytes
-            guard seal(&rest, pace.isSlow ? pace.turnBytes : bytes.readableBytes, on: stream) else {
+            guard encryptStreamData(&rest, pace.isSlow ? pace.turnBytes : bytes.readableBytes, on: stream)
+            else {
                 return true
             }
             if rest.readableBytes == 0 {
                 guard isBackedUp else { return true }
                 stream.isBlocked = true
-                enqueue(stream)
+                enqueueStreamForSending(stream)
                 return false
             }
             // Queue the rest. If the stream has no flow-control credit, it resumes when a CREDIT frame arrives.
             stream.queue = rest
-            if (session?.sendCredit(on: id) ?? 0) > 0 { enqueue(stream) }
+            if (session?.availableSendCredit(on: id) ?? 0) > 0 { enqueueStreamForSending(stream) }
         } else {
             stream.queue = bytes
             // On a slow link, the stream may go to the front of the queue. It may do so only once per turn of the other queued
             // streams, so that they don't starve.
-            enqueue(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
+            enqueueStreamForSending(stream, atFront: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true
         return false
@@ -52,9 +53,9 @@ extension PeerLink: TurnHandler {
                 tally.datagramsDropped &+= 1
             }
             stream.datagrams.append((bytes, port))
-            return enqueue(stream)
+            return enqueueStreamForSending(stream)
         }
-        _ = sealDatagram(bytes, port, on: stream)
+        _ = encryptDatagram(bytes, port, on: stream)
     }
 
     // MARK: Back-pressure
@@ -62,7 +63,7 @@ extension PeerLink: TurnHandler {
     /// Whether any streams or state messages are waiting for room in the output.
     var hasQueuedOutput: Bool { !waiting.isEmpty || !stateMessages.isEmpty }
 
-    private var pace: LinkPace { socket?.pace ?? LinkPace() }
+    private var pace: TCPPacingState { socket?.pace ?? TCPPacingState() }
 
     /// Whether the output is so full that even small payloads and datagrams must wait.
     private var isBackedUp: Bool {
@@ -76,7 +77,7 @@ extension PeerLink: TurnHandler {
         isBackedUp || socket?.hasTurnQueued == true || output.readableBytes >= flushBytesMaximum
     }
 
-    func enqueue(_ stream: LinkStream, isFirst: Bool = false) {
+    func enqueueStreamForSending(_ stream: LinkStream, atFront isFirst: Bool = false) {
         guard !stream.isWaiting else { return }
         stream.isWaiting = true
         stream.isFirst = isFirst
@@ -90,7 +91,7 @@ extension PeerLink: TurnHandler {
     }
 
     /// Lets the waiting streams send in round-robin order while the output has room.
-    func serveWaitingStreams() {
+    func sendFromWaitingStreams() {
         guard !isServingWaiting else { return }
         isServingWaiting = true
         defer { isServingWaiting = false }
@@ -101,59 +102,61 @@ extension PeerLink: TurnHandler {
             stream.isWaiting = false
             if !stream.isFirst { turnsInLine += 1 }
             guard !stream.isGone else { continue }
-            if serve(stream) { turns += 1 }
+            if sendOneTurn(of: stream) { turns += 1 }
         }
         if !waiting.isEmpty, !isOutputFull { scheduleFlush() }
     }
 
     /// Lets a stream send for one turn. Returns true if it has more to send and was moved to the back of the queue.
-    private func serve(_ stream: LinkStream) -> Bool {
+    private func sendOneTurn(of stream: LinkStream) -> Bool {
         while let datagram = stream.datagrams.first, !isBackedUp {
             stream.datagrams.removeFirst()
-            guard sealDatagram(datagram.bytes, datagram.port, on: stream) else { return false }
+            guard encryptDatagram(datagram.bytes, datagram.port, on: stream) else { return false }
         }
         if var rest = stream.queue {
             stream.queue = nil
-            socket?.adjustPace()
-            guard seal(&rest, pace.turnBytes, on: stream) else { return false }
+            socket?.updateSendPacing()
+            guard encryptStreamData(&rest, pace.turnBytes, on: stream) else { return false }
             if rest.readableBytes > 0 { stream.queue = rest }
         }
         if !stream.isEmpty {
-            guard stream.isDatagram || (session?.sendCredit(on: stream.id) ?? 0) > 0 else { return false }
-            enqueue(stream)
+            guard stream.isDatagram || (session?.availableSendCredit(on: stream.id) ?? 0) > 0 else {
+                return false
+            }
+            enqueueStreamForSending(stream)
             return true
         }
-        finishIfEmpty(stream)
+        finishStreamIfDrained(stream)
         if stream.isBlocked {
             stream.isBlocked = false
-            if !stream.isGone { stream.end.becameSendable() }
+            if !stream.isGone { stream.end.streamDidBecomeWritable() }
         }
         return false
     }
 
     /// Resumes a blocked stream after the peer has granted it more flow-control credit.
-    func handleCredit(_ id: StreamID) {
+    func handleFlowControlCredit(_ id: StreamID) {
         guard let stream = streams[id], stream.isBlocked else { return }
-        enqueue(stream)
+        enqueueStreamForSending(stream)
     }
 
-    func finishIfEmpty(_ stream: LinkStream) {
+    func finishStreamIfDrained(_ stream: LinkStream) {
         guard stream.wantsFinish, stream.isEmpty, !stream.isGone else { return }
-        session?.finish(stream.id)
+        session?.finishStream(stream.id)
         receipts.hasUnwrittenSignal = true
         scheduleFlush()
         removeStreamIfClosed(stream.id)
     }
 
     func removeStreamIfClosed(_ id: StreamID) {
-        guard session?.isDatagram(id) == nil else { return }
+        guard session?.isDatagramStream(id) == nil else { return }
         streams[id]?.isGone = true
         streams[id] = nil
     }
 
     // MARK: State store messages
 
-    func send(state message: [UInt8]) {
+    func sendStateMessage(_ message: [UInt8]) {
         stateMessages.append(message)
         stateBytes += message.count
         sendQueuedStateMessages()
@@ -168,7 +171,7 @@ extension PeerLink: TurnHandler {
         while stateBytesGiven < flushBytesMaximum, !isOutputFull, phase == .established,
             let message = stateMessages.popFirst()
         {
-            if message.count > Session.coalescedBytesMaximum { socket?.adjustPace() }
+            if message.count > Session.coalescedBytesMaximum { socket?.updateSendPacing() }
             stateBytes -= message.count
             stateBytesGiven += message.count
             session?.send(.state(message))
@@ -179,7 +182,7 @@ extension PeerLink: TurnHandler {
 
     /// Encrypts up to `count` bytes into the output and removes them from `bytes`. Returns false if the stream or the session has
     /// closed.
-    private func seal(_ bytes: inout ByteBuffer, _ count: Int, on stream: LinkStream) -> Bool {
+    private func encryptStreamData(_ bytes: inout ByteBuffer, _ count: Int, on stream: LinkStream) -> Bool {
         let count = min(count, bytes.readableBytes)
         let room = session?.requiredCapacity(forPayload: count) ?? 0
         var outcome = SendOutcome.gone
@@ -207,7 +210,7 @@ extension PeerLink: TurnHandler {
         return true
     }
 
-    private func sealDatagram(_ bytes: ByteBuffer, _ port: UInt16?, on stream: LinkStream) -> Bool {
+    private func encryptDatagram(_ bytes: ByteBuffer, _ port: UInt16?, on stream: LinkStream) -> Bool {
         if let port, port != stream.statedPort {
             stream.statedPort = port
             session?.send(.port(stream.id, port))
@@ -239,7 +242,7 @@ extension PeerLink: TurnHandler {
     private func handleRefusedSend(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
         guard !stream.isGone else { return false }
         // An oversized datagram is the workload's error, so drop it and keep the stream open.
-        if stream.isDatagram, outcome == .gone, session?.isDatagram(stream.id) != nil {
+        if stream.isDatagram, outcome == .gone, session?.isDatagramStream(stream.id) != nil {
             tally.datagramsDropped &+= 1
             return true
         }
@@ -256,21 +259,21 @@ extension PeerLink: TurnHandler {
     func scheduleFlush() {
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        sockets.scheduleAtEndOfTurn(self)
+        sockets.scheduleAtEndOfIteration(self)
     }
 
     func scheduleFlushIfPending() {
         if !isFlushScheduled, (session?.flushByteCount ?? 0) > 0 { scheduleFlush() }
     }
 
-    package func endTurn() {
+    package func loopIterationDidEnd() {
         isFlushScheduled = false
         sendQueuedStateMessages()
-        serveWaitingStreams()
+        sendFromWaitingStreams()
         flush()
         // The flush may have made room for waiting data.
         if hasQueuedOutput, !isOutputFull { scheduleFlush() }
-        armTimer()
+        scheduleSessionTimer()
     }
 
     /// Encrypts the pending frames and writes all output to the socket.
@@ -299,12 +302,12 @@ extension PeerLink: TurnHandler {
         if socket.unsentByteCount > Limits.linkUnsentBytesMaximum {
             terminate(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
         }
-        scheduleTrim()
+        scheduleIdleBufferRelease()
     }
 
     // MARK: Memory
 
-    private func scheduleTrim() {
+    private func scheduleIdleBufferRelease() {
         guard !isTrimScheduled,
             max(output.storageCapacity, plaintext.storageCapacity, partial.storageCapacity)
                 > PeerLink.retainedBytes
@@ -323,6 +326,6 @@ extension PeerLink: TurnHandler {
             sockets.freeBuffers()
         }
         hadTraffic = false
-        scheduleTrim()
+        scheduleIdleBufferRelease()
     }
 }

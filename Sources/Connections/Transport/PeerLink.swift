@@ -17,7 +17,7 @@
 //   that, `write` queues the bytes in their stream and returns false. Small payloads, which share a record, never wait
 //   behind large ones: they go into the next record. Streams with large payloads take turns. TCP_NOTSENT_LOWAT keeps
 //   the kernel from queueing more than it can send soon, so a small request waits behind only a few records of a bulk
-//   stream. On a slow link, turns are shorter (`LinkPace`), only one turn is encrypted at a time, and a stream that has
+//   stream. On a slow link, turns are shorter (`TCPPacingState`), only one turn is encrypted at a time, and a stream that has
 //   just started to wait goes first.
 //
 //   State store messages are control frames, and can total 100 MB in one iteration. They are queued here in order until
@@ -38,9 +38,9 @@ package protocol PeerLinkDelegate: AnyObject {
     func linkBeganHandshake(_ link: PeerLink)
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer has reauthenticated, with a new certificate or only with new keys.
-    func linkRenewed(_ link: PeerLink, _ peer: SessionPeer)
+    func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attach`.
-    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen)
+    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest)
     /// Called for the control frames that the link doesn't handle itself. A `reset` is reported before the stream's
     /// `LocalStreamHandler` is notified. A `reset` is also reported when this side closes a stream because its permit is stale or
     /// a limit is reached.
@@ -56,31 +56,31 @@ extension PeerLinkDelegate {
 
 /// The workload's side of a stream, which delivers the peer's data to a local socket.
 package protocol LocalStreamHandler: AnyObject {
-    /// Receives authorized payload from the peer. Call `PeerLink.reportConsumed` as the local socket accepts the bytes.
+    /// Receives authorized payload from the peer. Call `PeerLink.reportConsumedBytes` as the local socket accepts the bytes.
     func receive(_ bytes: ByteBuffer)
     /// Called after all payload from one socket read has been delivered, so that it can be flushed. Optional for an
     /// implementation that flushes in `receive`.
-    func receiveComplete()
+    func receivedBatchDidEnd()
     func receiveDatagram(_ bytes: ByteBuffer)
     /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
-    func setDatagramPort(ofPort port: UInt16)
+    func setDatagramPort(_ port: UInt16)
     /// Receives the connected socket of the calling workload, and takes ownership of it. The default implementation closes the socket.
     func receiveSocket(_ descriptor: Int32)
     /// Receives the outcome of a connection whose socket was passed to the peer. Optional for an implementation that passes none.
-    func receiveAccount(_ account: PassedSocketReport)
+    func handlePassedSocketReport(_ account: PassedSocketReport)
     /// Called when the peer has closed its sending direction.
     func receiveEndOfStream()
     /// Called when the stream has been reset.
     func receiveReset(_ reason: CloseReason)
     /// Called when the stream may send again after `PeerLink.write` returned false.
-    func becameSendable()
+    func streamDidBecomeWritable()
 }
 
 extension LocalStreamHandler {
-    package func receiveComplete() {}
-    package func setDatagramPort(ofPort port: UInt16) {}
+    package func receivedBatchDidEnd() {}
+    package func setDatagramPort(_ port: UInt16) {}
     package func receiveSocket(_ descriptor: Int32) { Glibc.close(descriptor) }
-    package func receiveAccount(_ account: PassedSocketReport) {}
+    package func handlePassedSocketReport(_ account: PassedSocketReport) {}
 }
 
 package final class PeerLink {
@@ -95,7 +95,7 @@ package final class PeerLink {
     var tally = LinkCounters()
 
     weak var delegate: (any PeerLinkDelegate)?
-    let sockets: SocketEvents
+    let sockets: SocketEventDispatcher
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
     /// The current socket. While dialling, it may be replaced by the next endpoint's before the previous one has reported its close.
@@ -113,7 +113,7 @@ package final class PeerLink {
     var nextDial: Scheduled<Void>?
     var failure: (weight: Int, text: String)?
     /// How the connection was established: directly, by callback or through a relay.
-    package internal(set) var path = LinkPath.direct
+    package internal(set) var path = SessionConnectionPath.direct
 
     // The source of credentials for an inbound link.
     var credentials: CredentialSource?
@@ -148,7 +148,7 @@ package final class PeerLink {
     var receipts = DeliveryOffsets()
 
     /// The unanswered pings, by number.
-    var pings: [UInt64: LinkPing] = [:]
+    var pings: [UInt64: PendingPing] = [:]
 
     var timer: Scheduled<Void>?
     var timerDeadline: MonotonicTime?
@@ -172,11 +172,11 @@ package final class PeerLink {
     /// The number of buffered output bytes at which back-pressure is released.
     static let outputBytesLow = 32 << 10
     /// The optimal size of a large `write`, in bytes.
-    package static let writeBytes = 4 * LinkPace.turnBytesMaximum
+    package static let writeBytes = 4 * TCPPacingState.turnBytesMaximum
     /// The buffer capacity above which buffers are freed when the link is idle.
     static let retainedBytes = 32 << 10
 
-    init(id: LinkID, sockets: SocketEvents, delegate: (any PeerLinkDelegate)?) {
+    init(id: LinkID, sockets: SocketEventDispatcher, delegate: (any PeerLinkDelegate)?) {
         self.id = id
         self.sockets = sockets
         self.delegate = delegate
@@ -206,8 +206,8 @@ package final class PeerLink {
     /// `LocalStreamHandler`.
     package func send(_ frame: ControlFrame) {
         guard phase == .established else { return }
-        if case .reset(let stream, let reason) = frame { return reset(stream, reason) }
-        if case .state(let message) = frame { return send(state: message) }
+        if case .reset(let stream, let reason) = frame { return resetStream(stream, reason) }
+        if case .state(let message) = frame { return sendStateMessage(message) }
         session?.send(frame)
         scheduleFlush()
     }
@@ -221,16 +221,16 @@ package final class PeerLink {
         guard phase == .established, pings.count < Limits.linkPingsMaximum,
             let number = session?.ping(at: now, isLarge: isLarge)
         else { return answered(nil) }
-        pings[number] = LinkPing(sent: now, answered: answered)
+        pings[number] = PendingPing(sent: now, answered: answered)
         // Flush immediately, because the rest of this event loop iteration would otherwise count as round-trip time.
         flush()
     }
 
     /// Presents a new certificate to the peer, in a new handshake inside the session.
-    package func renew(_ credential: Credential) {
+    package func renewCredential(_ credential: Credential) {
         self.credential = credential
         guard phase == .established else { return }
-        session?.renew(credential, at: Now.current())
+        session?.renewCredential(credential, at: Now.current())
         scheduleFlush()
     }
 
@@ -257,9 +257,9 @@ package final class PeerLink {
     /// Opens a stream, on which data may be sent immediately. Returns nil if the session isn't established or has reached its
     /// stream limit.
     package func openStream(
-        _ open: FlowOpen, permit: FlowPermit, end: any LocalStreamHandler
+        _ open: FlowOpenRequest, permit: FlowPermit, handler end: any LocalStreamHandler
     ) -> StreamID? {
-        guard phase == .established, let id = session?.open(open, permit: permit) else { return nil }
+        guard phase == .established, let id = session?.openStream(open, permit: permit) else { return nil }
         streams[id] = LinkStream(
             id: id, permit: permit, end: end, isDatagram: open.port.protocol == .udp)
         streams[id]?.isAccepted = false
@@ -269,18 +269,18 @@ package final class PeerLink {
     }
 
     /// Makes `end` the receiver of the stream's data, replacing the one that opened the stream.
-    package func transferStream(_ id: StreamID, to end: any LocalStreamHandler) {
+    package func replaceStreamHandler(of id: StreamID, with end: any LocalStreamHandler) {
         guard let stream = streams[id] else { return end.receiveReset(.sessionLost) }
         stream.end = end
     }
 
     /// Connects an inbound stream to its local socket, and delivers any buffered data during this call. If the stream has already
     /// closed, `end` is reset during this call.
-    package func attach(_ id: StreamID, permit: FlowPermit, end: any LocalStreamHandler) {
-        guard phase == .established, let isDatagram = session?.isDatagram(id) else {
+    package func attachStream(_ id: StreamID, permit: FlowPermit, handler end: any LocalStreamHandler) {
+        guard phase == .established, let isDatagram = session?.isDatagramStream(id) else {
             return end.receiveReset(.sessionLost)
         }
-        guard let held = session?.attach(id, permit: permit) else {
+        guard let held = session?.attachPermit(to: id, permit: permit) else {
             scheduleFlush()
             return end.receiveReset(.policy)
         }
@@ -290,32 +290,32 @@ package final class PeerLink {
         for datagram in held.datagrams { end.receiveDatagram(ByteBuffer(bytes: datagram)) }
         if let descriptor = borrowed.removeValue(forKey: id) { end.receiveSocket(descriptor) }
         if held.hasEnded { end.receiveEndOfStream() }
-        end.receiveComplete()
+        end.receivedBatchDidEnd()
         removeStreamIfClosed(id)
     }
 
     /// Closes the stream's sending direction after the data already written.
     ///
     /// If the last `write` returned false, the link may still hold bytes that need a valid permit. In that case, wait for
-    /// `becameSendable` before calling this method and reporting the flow as closed.
-    package func finish(_ id: StreamID) {
+    /// `streamDidBecomeWritable` before calling this method and reporting the flow as closed.
+    package func finishStream(_ id: StreamID) {
         guard let stream = streams[id], !stream.wantsFinish else { return }
         stream.wantsFinish = true
-        finishIfEmpty(stream)
+        finishStreamIfDrained(stream)
     }
 
     /// Resets the stream immediately. Its `LocalStreamHandler` receives no further calls.
-    package func reset(_ id: StreamID, _ reason: CloseReason) {
+    package func resetStream(_ id: StreamID, _ reason: CloseReason) {
         streams[id]?.isGone = true
         streams[id] = nil
         closePassedSocket(for: id)
-        session?.reset(id, reason)
+        session?.resetStream(id, reason)
         scheduleFlush()
     }
 
     /// Reports that the local socket has accepted `count` of the stream's received bytes.
-    package func reportConsumed(_ count: Int, on id: StreamID) {
-        session?.recordConsumed(count, on: id, at: readTime)
+    package func reportConsumedBytes(_ count: Int, on id: StreamID) {
+        session?.recordConsumedBytes(count, on: id, at: readTime)
         scheduleFlushIfPending()
     }
 
@@ -324,7 +324,7 @@ package final class PeerLink {
     var currentRead: MonotonicTime?
 }
 
-struct LinkPing {
+struct PendingPing {
     let sent: MonotonicTime
     let answered: (MonotonicTime.Duration?) -> Void
 
@@ -345,7 +345,7 @@ final class LinkStream {
     var wantsFinish = false
     /// Whether the peer has accepted the stream. False between sending OPEN and receiving ACCEPTED.
     var isAccepted = true
-    /// Whether `write` has returned false, so that the writer is waiting for `becameSendable`.
+    /// Whether `write` has returned false, so that the writer is waiting for `streamDidBecomeWritable`.
     var isBlocked = false
     var isWaiting = false
     /// The value of the link's `turnsInLine` when this stream last went to the front of the send queue.

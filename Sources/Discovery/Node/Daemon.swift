@@ -48,8 +48,8 @@ enum Daemon {
         try issuer.start(watch)
 
         if !isForeground { try detachFromTerminal(log: paths.nodeLog) }
-        let logger = Logger.lines(
-            "mesh-node", level: .info, rotating: isForeground ? nil : paths.nodeLog)
+        let logger = Logger.makeStandardErrorLogger(
+            label: "mesh-node", level: .info, rotatingFileAt: isForeground ? nil : paths.nodeLog)
         logger.info("node \(getpid()) is serving \(paths.nodeDirectory)")
         for failure in Confinement.enterAsNode() {
             logger.critical("not fully confined: cannot \(failure)")

@@ -42,7 +42,7 @@ package struct LANAnnouncement: Hashable, Sendable {
         let cipher = LANAnnouncement.cipher(key, Array(datagram.prefix(LANAnnouncement.saltBytes)))
         let sealed = Array(datagram.dropFirst(LANAnnouncement.saltBytes))
         guard let plain = try? cipher.open(nonce: 0, associatedData: [], ciphertext: sealed),
-            let (kind, fields) = try? CBORFields.nodeMessage(plain, of: "greeting"), kind == 1,
+            let (kind, fields) = try? CBORFields.decodeNodeMessage(plain, of: "greeting"), kind == 1,
             let announcement = try? fields.bytes(
                 0, "announcement", maximum: Limits.announcementBytesMaximum),
             let leaf = try? fields.bytes(1, "leaf", maximum: Limits.certificateBytesMaximum),

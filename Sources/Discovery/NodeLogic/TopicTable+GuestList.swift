@@ -19,7 +19,7 @@ extension TopicTable {
         _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
     ) {
         guard let guest = guests.links[link]?.guest else { return }
-        guests.links[link]?.guest.instances = KnownGuest.Instance.prefixFittingMessage(
+        guests.links[link]?.guest.instances = KnownGuest.Instance.instancesFittingInOneMessage(
             instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
         if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
     }
@@ -29,8 +29,10 @@ extension TopicTable {
     mutating func listInstancesFromTombstones(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
-            (try? Tombstone(canonical: bytes)).flatMap { store?.chain($0.certificateHash) }
-                .flatMap(KnownGuest.Instance.init)
+            (try? Tombstone(canonical: bytes)).flatMap {
+                store?.certificateChain(leafHash: $0.certificateHash)
+            }
+            .flatMap(KnownGuest.Instance.init)
         }
         updateGuestListing(instances, of: link, effects: &effects)
     }
@@ -90,7 +92,7 @@ extension TopicTable {
 }
 
 extension KnownGuest.Instance {
-    init?(of chain: AnnouncementStore.Chain) {
+    init?(of chain: AnnouncementStore.VerifiedCertificateChain) {
         guard let workload = chain.verified.identity.workload else { return nil }
         self.init(workload, id: chain.verified.instance)
     }

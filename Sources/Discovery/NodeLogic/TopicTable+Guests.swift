@@ -134,10 +134,12 @@ extension TopicTable {
 
     /// Returns whether the guest issued the certificate, and no other issuer's workload uses the certificate's instance ID.
     private func isGuestCertificate(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
-        guard let chain = store?.chain(certificateHash), chain.leaf.issuerKeyID == guest.issuerKeyID else {
+        guard let chain = store?.certificateChain(leafHash: certificateHash),
+            chain.leaf.issuerKeyID == guest.issuerKeyID
+        else {
             return false
         }
-        return store?.issuers(announcing: chain.verified.instance).allSatisfy { $0 == guest.issuerKeyID }
+        return store?.issuerKeyIDs(announcing: chain.verified.instance).allSatisfy { $0 == guest.issuerKeyID }
             == true
     }
 

@@ -12,12 +12,15 @@ extension TopicTable {
         _ bytes: [UInt8], _ chain: CertificateChain, at now: Now, effects: inout [Effect]
     ) {
         guard !chain.issuer.isGuest else { return updateGuestAnnouncement(bytes, at: now, effects: &effects) }
-        do throws(StoreRefusal) {
-            _ = try store?.addChain(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
+        do throws(AnnouncementStoreError) {
+            _ = try store?.addCertificateChain(
+                leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
         } catch {
             return effects.append(.log(.warning, "this host can't announce itself: \(error)"))
         }
-        guard case .stored(let announcement)? = store?.accept(bytes, at: now) else { return }
+        guard case .stored(let announcement)? = store?.verifyAndStoreAnnouncement(bytes, at: now) else {
+            return
+        }
         ownHost = announcement.identity
         let topics = HostTopicFilter(of: announcement)
         listening.said = topics
@@ -33,9 +36,11 @@ extension TopicTable {
         _ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]
     ) {
         guard
-            (try? store?.addChain(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now))
+            (try? store?.addCertificateChain(
+                leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now))
                 != nil,
-            case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
+            case .stored(let announcement)? = store?.verifyAndStoreAnnouncement(
+                lanAnnouncement.announcement, at: now)
         else { return }
         recordHost(announcement, at: now, effects: &effects)
         notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
@@ -44,7 +49,7 @@ extension TopicTable {
     /// Updates the known hosts from a newly stored announcement. Does nothing for a workload's announcement.
     mutating func recordHost(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         guard case .host(let name) = announcement.identity.subject,
-            let chain = store?.chain(announcement.certificateHash)
+            let chain = store?.certificateChain(leafHash: announcement.certificateHash)
         else { return }
         lostHosts.remove(name)
         processAbsenceReports(name, announcement, at: now, effects: &effects)
@@ -54,7 +59,7 @@ extension TopicTable {
             name: name, issuerKeyID: chain.issuer.signingKey.keyID,
             endpoints: announcement.endpoints.filter { $0 != .nowhere },
             version: String(version.prefix(Limits.versionBytesMaximum / 4)), at: now.wall)
-        host.keyIDs = KnownHost.keyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
+        host.keyIDs = KnownHost.splitKeyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
         host.names = chain.issuer.contents.names
         host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
         host.acceptsGuests = announcement.capabilities & Announcement.acceptsGuests != 0
@@ -71,10 +76,10 @@ extension TopicTable {
 
     /// Returns whether the host of `chain` has also announced itself with a later certificate. Other hosts may still relay an
     /// announcement from before that host's node restarted, with an outdated release and addresses.
-    private func isSuperseded(_ chain: AnnouncementStore.Chain) -> Bool {
+    private func isSuperseded(_ chain: AnnouncementStore.VerifiedCertificateChain) -> Bool {
         (store?.hostAnnouncements ?? []).contains { entry in
             guard entry.announcement.identity.subject == chain.leaf.contents.subject,
-                let other = store?.chain(entry.announcement.certificateHash)
+                let other = store?.certificateChain(leafHash: entry.announcement.certificateHash)
             else { return false }
             return other.issuer.signingKey == chain.issuer.signingKey
                 && other.leaf.contents.notBefore > chain.leaf.contents.notBefore
@@ -102,7 +107,7 @@ extension TopicTable {
     /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host was added or has changed.
     @discardableResult
     private mutating func recordHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
-        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordSighting(host) == true else {
+        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordHostSeen(host) == true else {
             return false
         }
         persistKnownHosts(effects: &effects)
@@ -119,7 +124,7 @@ extension TopicTable {
         guard let saved = try? KnownHosts(canonical: bytes), saved.domain == knownHosts?.domain else {
             return
         }
-        for host in saved.hosts.values { _ = knownHosts?.recordSighting(host) }
+        for host in saved.hosts.values { _ = knownHosts?.recordHostSeen(host) }
     }
 
     /// The known hosts, for `mesh hosts` and for dialling those that aren't connected.

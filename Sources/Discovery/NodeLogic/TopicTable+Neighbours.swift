@@ -72,7 +72,7 @@ extension TopicTable {
         switch message {
         case .certificate(let leaf, let issuer):
             do {
-                let chain = try store!.addChain(leaf: leaf, issuer: issuer, at: now)
+                let chain = try store!.addCertificateChain(leaf: leaf, issuer: issuer, at: now)
                 markChainKnown(neighbour, chain.leaf.hash)
                 for (bytes, age) in store!.takePendingAnnouncements(for: chain.leaf.hash, at: now.monotonic) {
                     acceptAnnouncement(bytes, age: age, from: neighbour, at: now, effects: &effects)
@@ -111,7 +111,7 @@ extension TopicTable {
         effects: inout [Effect]
     ) {
         if handleIfDuplicate(bytes, from: neighbour, at: now, effects: &effects) { return }
-        switch store?.accept(bytes, age: age, at: now) {
+        switch store?.verifyAndStoreAnnouncement(bytes, age: age, at: now) {
         case .stored(let announcement)?:
             recordRoute(of: announcement, from: neighbour)
             recordHost(announcement, at: now, effects: &effects)
@@ -119,7 +119,7 @@ extension TopicTable {
             notifyNeighbours(of: announcement, except: neighbour, at: now, effects: &effects)
         case .refused(.buried)?, .refused(.replaced)?, .stale?:
             reportDuplicate(
-                AnnouncementStore.updateID(of: bytes), from: neighbour, at: now, effects: &effects)
+                AnnouncementStore.gossipUpdateID(of: bytes), from: neighbour, at: now, effects: &effects)
             guard let instance = (try? Announcement(canonical: bytes))?.instance else { return }
             sendTombstone(of: instance, to: neighbour, effects: &effects)
         case nil: break
@@ -138,16 +138,16 @@ extension TopicTable {
     mutating func acceptTombstone(
         _ bytes: [UInt8], from neighbour: Neighbour?, at now: Now, effects: inout [Effect]
     ) {
-        do throws(StoreRefusal) {
+        do throws(AnnouncementStoreError) {
             let tombstone: Tombstone
             do { tombstone = try Tombstone(canonical: bytes) } catch {
-                throw StoreRefusal.announcement(error)
+                throw AnnouncementStoreError.announcement(error)
             }
-            guard let chain = store?.chain(tombstone.certificateHash) else { return }
+            guard let chain = store?.certificateChain(leafHash: tombstone.certificateHash) else { return }
             guard let burial = try store?.applyTombstone(bytes, chain: chain, at: now.monotonic) else {
                 guard let neighbour else { return }
                 return reportDuplicate(
-                    AnnouncementStore.updateID(of: bytes), from: neighbour, at: now, effects: &effects)
+                    AnnouncementStore.gossipUpdateID(of: bytes), from: neighbour, at: now, effects: &effects)
             }
             sendTombstoneToSubscribers(burial, effects: &effects)
             notifyNeighbours(of: burial, except: neighbour, at: now, effects: &effects)
@@ -215,7 +215,7 @@ extension TopicTable {
         _ neighbour: Neighbour, _ entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]
     ) {
         let hash = entry.announcement.certificateHash
-        guard let chain = store?.chain(hash) else { return }
+        guard let chain = store?.certificateChain(leafHash: hash) else { return }
         sendToNeighbour(neighbour, chain.message, hash, effects: &effects)
         effects.append(.tell(neighbour, .announcement(entry.bytes, age: entry.age(at: now.monotonic))))
     }

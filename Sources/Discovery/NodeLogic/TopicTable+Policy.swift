@@ -27,7 +27,7 @@ extension TopicTable {
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func restore(replacedPolicy bytes: [UInt8]) {
-        if let bundle { policy?.restore(replaced: bytes, bundle: bundle) }
+        if let bundle { policy?.restoreReplacedPolicy(bytes, bundle: bundle) }
     }
 
     mutating func updatePolicyTrust(_ bundle: TrustBundle) {
@@ -41,7 +41,8 @@ extension TopicTable {
     /// Restores a policy that an earlier node saved.
     mutating func restorePolicy(_ bytes: [UInt8], effects: inout [Effect]) {
         guard let bundle, policy != nil else { return }
-        handlePolicyEvents(policy?.receive(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
+        handlePolicyEvents(
+            policy?.receiveCompletePolicy(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
     }
 
     mutating func handlePolicyMessage(
@@ -76,7 +77,7 @@ extension TopicTable {
     }
 
     mutating func handlePolicyDeadline(at now: MonotonicTime, effects: inout [Effect]) {
-        handlePolicyEvents(policy?.handleDeadline(at: now) ?? [], effects: &effects)
+        handlePolicyEvents(policy?.handleFetchTimeout(at: now) ?? [], effects: &effects)
     }
 
     /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
@@ -97,8 +98,8 @@ extension TopicTable {
         switch message {
         case nil: return policy.store.heads.map { .policy(.head($0)) }
         case .policy(.request(let head, let offset))?:
-            return policy.responseMessages(
-                head, from: Int(offset), partBytes: Limits.policyPartBytesBetweenNodes
+            return policy.policyPartMessages(
+                for: head, from: Int(offset), partBytes: Limits.policyPartBytesBetweenNodes
             )
             .compactMap { if case .beacon = $0 { nil } else { NodeMessage.policy($0) } }
         default: return []

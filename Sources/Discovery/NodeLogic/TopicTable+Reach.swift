@@ -72,7 +72,7 @@ extension TopicTable {
     }
 
     private func host(of announcement: Announcement) -> String? {
-        store?.chain(announcement.certificateHash)?.issuer.hostName
+        store?.certificateChain(leafHash: announcement.certificateHash)?.issuer.hostName
     }
 
     /// The callees on hosts that aren't connected to this host. Empty in a large domain, where each host has only a few neighbours.

@@ -7,7 +7,7 @@ import SidecarProtocol
 /// The reason why a registration is rejected.
 enum RegistrationRefusal: Error, CustomStringConvertible {
     case noTrust
-    case refused(StoreRefusal)
+    case refused(AnnouncementStoreError)
     case tombstone(AnnouncementError)
     /// The tombstone or an announcement belongs to a different instance or incarnation than the rest of the registration.
     case inconsistent(String)
@@ -74,11 +74,11 @@ extension TopicTable {
     /// Verifies and returns the registration's certificate chain. The chain is stored only if the instance has announcements,
     /// because the store needs chains only to verify and forward announcements.
     private mutating func verifiedChain(
-        of request: NodeRegistration, known: AnnouncementStore.Chain?, at now: Now
-    ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
-        do throws(StoreRefusal) {
+        of request: NodeRegistration, known: AnnouncementStore.VerifiedCertificateChain?, at now: Now
+    ) throws(RegistrationRefusal) -> AnnouncementStore.VerifiedCertificateChain {
+        do throws(AnnouncementStoreError) {
             guard request.announcements.isEmpty else {
-                return try store!.addChain(leaf: request.leaf, issuer: request.issuer, at: now)
+                return try store!.addCertificateChain(leaf: request.leaf, issuer: request.issuer, at: now)
             }
             if let known, known.leaf.encoded == request.leaf, known.isValid(at: now.wall) { return known }
             return try store!.verify(leaf: request.leaf, issuer: request.issuer, at: now)
@@ -94,7 +94,7 @@ extension TopicTable {
         var topics: Set<TopicID> = []
         var new: [(Announcement, [UInt8])] = []
         for bytes in announcements {
-            switch store!.accept(bytes, at: now) {
+            switch store!.verifyAndStoreAnnouncement(bytes, at: now) {
             case .stored(let announcement):
                 new.append((announcement, bytes))
                 topics.insert(announcement.topic)
@@ -111,7 +111,7 @@ extension TopicTable {
 
     /// Runs the checks that must pass before a registration's announcements are stored, and returns its verified tombstone.
     private func validateRegistration(
-        _ request: NodeRegistration, _ chain: AnnouncementStore.Chain, at now: Now
+        _ request: NodeRegistration, _ chain: AnnouncementStore.VerifiedCertificateChain, at now: Now
     ) throws(RegistrationRefusal) -> Tombstone {
         let tombstone: Tombstone
         do {
@@ -135,7 +135,7 @@ extension TopicTable {
         }
         for bytes in request.announcements {
             do {
-                guard let (announcement, _) = try store?.check(bytes, at: now) else {
+                guard let (announcement, _) = try store?.verifyAnnouncement(bytes, at: now) else {
                     throw RegistrationRefusal.inconsistent(
                         "an announcement refers to a different certificate")
                 }
@@ -144,7 +144,7 @@ extension TopicTable {
                 }
             } catch let refusal as RegistrationRefusal {
                 throw refusal
-            } catch let refusal as StoreRefusal {
+            } catch let refusal as AnnouncementStoreError {
                 throw .refused(refusal)
             } catch {
                 throw .inconsistent("\(error)")
@@ -191,7 +191,8 @@ extension TopicTable {
     /// Stores, persists and sends a tombstone. Returns false if the tombstone is rejected, for example because it isn't the instance's.
     @discardableResult
     private mutating func publish(
-        _ tombstone: [UInt8], chain: AnnouncementStore.Chain, at now: Now, effects: inout [Effect]
+        _ tombstone: [UInt8], chain: AnnouncementStore.VerifiedCertificateChain, at now: Now,
+        effects: inout [Effect]
     ) -> Bool {
         do {
             guard let burial = try store?.applyTombstone(tombstone, chain: chain, at: now.monotonic) else {

@@ -17,7 +17,7 @@ extension TopicTable {
         }
         clients[client]?.topics.insert(topic)
         subscribers[topic, default: []].insert(client)
-        for burial in store?.burials(on: topic) ?? [] {
+        for burial in store?.tombstones(on: topic) ?? [] {
             effects.append(.send(client, .tombstone(burial.bytes)))
         }
         for entry in store?.announcements(on: topic) ?? [] {
@@ -41,7 +41,9 @@ extension TopicTable {
         _ announcement: Announcement, _ bytes: [UInt8], to client: Client, effects: inout [Effect]
     ) {
         let hash = announcement.certificateHash
-        if let chain = store?.chain(hash), clients[client]?.certificates.contains(hash) == false {
+        if let chain = store?.certificateChain(leafHash: hash),
+            clients[client]?.certificates.contains(hash) == false
+        {
             // Bound the record of sent certificates. A client that has discarded a certificate requests it again.
             if clients[client]!.certificates.count >= capacity.certificates {
                 clients[client]?.certificates.removeAll()

@@ -106,7 +106,7 @@ extension TopicTable {
     mutating func handleIfDuplicate(
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
-        let id = AnnouncementStore.updateID(of: bytes)
+        let id = AnnouncementStore.gossipUpdateID(of: bytes)
         guard let subject = updates.subject(id) else { return false }
         reportDuplicate(id, from: neighbour, at: now, effects: &effects)
         if case .announcement(let instance, _) = subject {

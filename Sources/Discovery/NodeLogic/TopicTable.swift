@@ -144,7 +144,7 @@ package struct TopicTable: Sendable {
     struct Registration: Sendable {
         var owner: Client
         var incarnation: UInt64
-        var chain: AnnouncementStore.Chain
+        var chain: AnnouncementStore.VerifiedCertificateChain
         /// The tombstone to publish when the instance exits; nil once it has been published at the instance's own request.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
@@ -249,7 +249,7 @@ package struct TopicTable: Sendable {
         case .hostIsLinked(let name, let keyID, let isLinked):
             updateHostConnection(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
         case .hostClock(let name, let keyID, let time):
-            knownHosts?.recordClock(time, of: name, issuerKeyID: keyID, at: now.wall)
+            knownHosts?.recordClockOffset(time, of: name, issuerKeyID: keyID, at: now.wall)
         case .hostIsSilent(let name): reportHostMissing(name, at: now, effects: &effects)
         case .savedHosts(let bytes): restoreHosts(bytes)
         case .reachable(let endpoints): setReachable(at: endpoints, now.monotonic, effects: &effects)
@@ -282,7 +282,7 @@ package struct TopicTable: Sendable {
             unsubscribe(client, from: topic)
             updateAnnouncedTopics(at: now.monotonic, effects: &effects)
         case .certificateRequest(let hash):
-            if let chain = store?.chain(hash) {
+            if let chain = store?.certificateChain(leafHash: hash) {
                 effects.append(.send(client, chain.message))
             } else {
                 effects.append(.send(client, .refused("unknown certificate \(hash.prefix(8).hex)")))
@@ -392,6 +392,6 @@ package struct TopicTable: Sendable {
     }
 }
 
-extension AnnouncementStore.Chain {
+extension AnnouncementStore.VerifiedCertificateChain {
     var message: NodeMessage { .certificate(leaf: leaf.encoded, issuer: issuer.encoded) }
 }

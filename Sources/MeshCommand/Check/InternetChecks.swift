@@ -3,7 +3,7 @@
 import HostSupport
 import SidecarProtocol
 
-extension InternetSearchStatus {
+extension DHTSearchStatus {
     var summary: String {
         guard problem.isEmpty else { return "cannot search for other hosts: \(problem)" }
         guard searches > 0 else {

@@ -40,7 +40,7 @@ enum EgressNotes {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
         return zip(hosts, answers).flatMap { host, answer in
             let addresses = answer?.wait(until: deadline) ?? []
-            return EgressPolicy.internalAddressAdvice(configuration, host: host, leadsTo: addresses).map {
+            return EgressPolicy.internalAddressAdvice(configuration, host: host, resolvedTo: addresses).map {
                 (host, $0)
             }
         }

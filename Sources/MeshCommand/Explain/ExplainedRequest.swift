@@ -22,8 +22,8 @@ struct ExplainedRequest: CustomStringConvertible {
 
     var description: String { "\(method) \(target)" }
 
-    func decision(by grant: RequestGrant) -> Decision {
-        switch grant.decide(method, Array(target.utf8)) {
+    func decision(by grant: HTTPRequestPermissions) -> Decision {
+        switch grant.authorizeRequest(method: method, target: Array(target.utf8)) {
         case .allowed(let rule, let objection):
             .allow(
                 (grant.hasRules
@@ -36,7 +36,7 @@ struct ExplainedRequest: CustomStringConvertible {
     }
 }
 
-extension RequestGrant {
+extension HTTPRequestPermissions {
     /// A description of each list of request rules that restricts the caller.
     var notes: [String] {
         func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }

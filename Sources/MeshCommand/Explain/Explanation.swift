@@ -46,14 +46,14 @@ struct Explanation {
         // represents all of that end's instances, because they share one identity.
         for own in callers {
             let decision = DecisionPreview.callerDecision(
-                own.end, calls: callee, knownAs: callees.first?.end, port: port, at: now)
+                own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
         }
         for own in callees {
             let decision = DecisionPreview.calleeDecision(
-                own.end, isCalledBy: caller, knownAs: callers.first?.end, port: port, at: now)
+                own.end, caller: caller, callerInputs: callers.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "callee", workload: callee.description, instance: own.instance, decision: decision))
@@ -73,7 +73,7 @@ struct Explanation {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
-                decision: DecisionPreview.outsideClientDecision(own.end, by: index, at: now)))
+                decision: DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)))
     }
 
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
@@ -82,11 +82,11 @@ struct Explanation {
         _ site: Site, entry index: Int, of own: FlowParticipant, to callee: WorkloadName,
         knownAs theirs: FlowParticipant?, _ port: ServicePort, at now: Now
     ) {
-        let entry: Decision = DecisionPreview.outsideClientDecision(own.end, by: index, at: now)
+        let entry: Decision = DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)
         let decision: Decision =
             entry.isAllowed
             ? DecisionPreview.callerDecision(
-                own.end, calls: callee, knownAs: theirs?.end, port: port, at: now)
+                own.end, callee: callee, calleeInputs: theirs?.end, port: port, at: now)
             : entry
         if !findings.contains(where: { $0.instance == own.instance && $0.decision == decision }) {
             findings.append(
@@ -134,8 +134,8 @@ struct Explanation {
         ] {
             for end in own {
                 let decision = DecisionPreview.channelDecision(
-                    channel, end.end, isPublisher: side == "publisher", with: other,
-                    knownAs: others.first?.end, at: now)
+                    channel, end.end, isPublisher: side == "publisher", peer: other,
+                    peerInputs: others.first?.end, at: now)
                 findings.append(
                     Finding(
                         side: side, workload: name.description, instance: end.instance, decision: decision))
@@ -158,7 +158,7 @@ struct Explanation {
                 let served: ServicePort =
                     (peer.workload == .outsideClients && port.protocol == .tcp
                         ? configuration.httpPort(forProgramPort: port.port) : nil) ?? port
-                let grant: RequestGrant = DecisionPreview.allowedRequests(
+                let grant: HTTPRequestPermissions = DecisionPreview.allowedRequests(
                     callee.end, from: peer, isMarkedOutside: isOutside, port: served, at: Explain.now)
                 if let request {
                     let decision: Decision =
@@ -199,7 +199,7 @@ struct Explanation {
         let question = PolicyQuery(
             from: PolicySubject(caller), to: PolicySubject(callee), port: port,
             channel: channel.map { .named(Array($0.utf8)) })
-        let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))
+        let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.now()))
         guard let rule = verdict.rule else { return }
         let word = verdict.isAllowed ? "allows it by" : "denies it:"
         let audit = policy.document.mode == .audit ? " (audit mode: not enforced)" : ""

@@ -68,7 +68,7 @@ struct ForwardStatus {
             let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
                 "\(port.callee.name) isn't running",
-                fix: near ?? remedy(Remedy.notRunning, port) ?? "start it")
+                fix: near ?? remedy(RefusalAdvice.notRunning, port) ?? "start it")
         }
         let verdict = told["verdicts"].list.first {
             $0["port"].integer == Int(port.calleePort) && $0["protocol"].text == "tcp"
@@ -77,7 +77,7 @@ struct ForwardStatus {
         if verdict["verdict"].text == "down" {
             return CommandError(
                 "nothing listens on port \(port.calleePort) of \(port.callee.name)",
-                fix: remedy(Remedy.down, port) ?? "start its program")
+                fix: remedy(RefusalAdvice.down, port) ?? "start its program")
         }
         let told = verdict["rule"].text ?? ""
         let rule = told.ranges(of: "callee: ").last.map { String(told[$0.upperBound...]) } ?? told
@@ -88,8 +88,8 @@ struct ForwardStatus {
     }
 
     private func remedy(_ rule: String, _ port: ForwardedPort) -> String? {
-        Remedy(
-            Remedy.Refusal(
+        RefusalAdvice(
+            RefusalAdvice.Refusal(
                 rule: rule, direction: .outbound, source: own, destination: port.callee, address: "",
                 port: port.calleePort))?.description
     }

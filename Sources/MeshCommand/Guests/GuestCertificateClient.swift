@@ -63,7 +63,7 @@ struct GuestCertificateClient {
         case .admitted(let grant, _, _): given = grant
         }
         let fix: String = "create a new token with mesh invite --guests"
-        guard token.code.matchesBundle(given.bundle) else {
+        guard token.code.matchesTrustBundle(given.bundle) else {
             throw CommandError(
                 "the trust domain of the host at \(address) does not match the token", fix: fix)
         }
@@ -75,9 +75,10 @@ struct GuestCertificateClient {
         }
         // Use the newer of the two trust bundles, because a token created after a root rotation comes with a later one.
         let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle)
-            .derivedForGuest(
-                taking: own.roster.statements + given.bundle.roster.statements + answer.statements)
-        guard given.issuer.guestTokenID == token.id, newest.isByCurrentManager(given.issuer, revoked: revoked)
+            .applyingStatementsAsGuest(
+                own.roster.statements + given.bundle.roster.statements + answer.statements)
+        guard given.issuer.guestTokenID == token.id,
+            newest.isSignedByCurrentManager(given.issuer, revoked: revoked)
         else {
             throw CommandError("the certificate from \(address) isn't signed by a current manager", fix: fix)
         }

@@ -22,7 +22,7 @@ struct GuestJoin {
         at now: WallTime
     ) -> Bool {
         issuer.guestTokenID.map(tokenIDs.contains) == true && revoked.isDisjoint(with: issuer.revocableKeyIDs)
-            && bundle.isByCurrentManager(issuer, revoked: revoked)
+            && bundle.isSignedByCurrentManager(issuer, revoked: revoked)
             && now < CertificateLifetime(of: issuer).renewalTime(at: now)
     }
 

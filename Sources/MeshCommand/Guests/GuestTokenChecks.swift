@@ -34,7 +34,7 @@ struct GuestTokenChecks {
     }
 
     var findings: [Finding] {
-        var review = GuestTokenReview(bundle, hosts: hosts, revoked: revoked, at: now)
+        var review = GuestTokenHealthCheck(bundle, hosts: hosts, revoked: revoked, at: now)
         let known: Set<[UInt8]> = Set(tokens.map(\.terms.id))
         let unshared = Dictionary(grouping: guests.filter { !known.contains($0.tokenID) }, by: \.tokenID)
         let earlier: [KnownGuest] = guests.filter(\.isOfEarlierRelease)
@@ -57,7 +57,7 @@ struct GuestTokenChecks {
                 ])
     }
 
-    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenReview) -> Finding? {
+    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenHealthCheck) -> Finding? {
         let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
         let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.nameList(users))")
         let fix: String = Self.replacementAdvice(token.terms.id, token.terms.names)
@@ -81,8 +81,8 @@ struct GuestTokenChecks {
                     + "and it is no longer at the address in token \(token.shortID); calls stop within a day",
                 fix: "use an image of this release, or " + fix)
         }
-        if let problem = review.problem(of: token) {
-            let text: String = "\(subject) \(token.text(of: problem))"
+        if let problem = review.mostUrgentProblem(of: token) {
+            let text: String = "\(subject) \(token.problemDescription(problem))"
             let isHarmless: Bool =
                 [.expiresSoon, .managerRemoved].contains(problem) || problem == .expired && users.isEmpty
             return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)

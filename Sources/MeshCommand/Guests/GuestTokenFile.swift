@@ -23,7 +23,7 @@ enum GuestTokenFile {
         for (index, line) in lines.enumerated() {
             let text: String = unfinished + line.prefix { $0 != "#" }
             let code: JoinToken
-            do throws(InvitationTextError) { code = try JoinToken(typed: text) } catch {
+            do throws(JoinTokenTextError) { code = try JoinToken(typed: text) } catch {
                 switch error {
                 case .empty: continue
                 case .incomplete:

@@ -8,13 +8,13 @@ import Workloads
 /// Lists and cancels guest tokens.
 struct GuestTokens {
     struct Row {
-        let terms: GuestRegister.Token
+        let terms: GuestTokenRegistry.Token
         let state: SharedGuestToken.State
         let manager: String
     }
 
     private let options: ReportOptions
-    private var register = GuestRegister()
+    private var register = GuestTokenRegistry()
     private(set) var rows: [Row] = []
     private var paths: MeshPaths { options.directories.paths }
 
@@ -24,14 +24,14 @@ struct GuestTokens {
         let file: String = paths.guestRegisterFile
         if FileStatus(file) != nil {
             let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestRegisterBytes)
-            do { register = try GuestRegister(canonical: bytes) } catch {
+            do { register = try GuestTokenRegistry(canonical: bytes) } catch {
                 throw CommandError(
                     "\(file) is corrupt: \(error)",
                     fix: "restore it from a backup, or remove it and create new guest tokens")
             }
         }
         let (revoked, now): (Set<[UInt8]>, WallTime) = (StoredPolicies.revokedKeyIDs(paths), KeyFiles.now())
-        register.cancel(where: revoked.contains)
+        register.cancelTokens(where: revoked.contains)
         rows = try GuestTokenStore.tokens(paths).map {
             Row(
                 terms: $0.terms,
@@ -125,7 +125,7 @@ struct GuestTokens {
             let id: [UInt8] = token.secret.tokenID
             // Also accept a known token that doesn't match the trust bundle, because the bundle may have changed since the token
             // was created.
-            if try TrustFiles(paths).map({ token.matchesBundle($0.bundle) }) != true,
+            if try TrustFiles(paths).map({ token.matchesTrustBundle($0.bundle) }) != true,
                 try !knownIDs().contains(id)
             {
                 throw CommandError(

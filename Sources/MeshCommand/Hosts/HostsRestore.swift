@@ -142,7 +142,7 @@ struct HostsRestore: Command {
         let former =
             OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
         let time = max(WallTime.current(), former + .milliseconds(1))
-        try KeyFiles.replace(paths.restoredFile, HostRestoration(at: time, signedBy: issuer).encoded)
+        try KeyFiles.replace(paths.restoredFile, HostRestorationRecord(at: time, signedBy: issuer).encoded)
     }
 
     /// Restores the node's config file, and returns notes for the user. A listen address specific to the original machine is

@@ -30,7 +30,9 @@ struct Invitation {
         let life = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.duration(ttl)
         }
-        do throws(JoinRefusal) { if isForGuests { try GuestRegister.validate(patterns) } } catch {
+        do throws(JoinRefusal) {
+            if isForGuests { try GuestTokenRegistry.validateWorkloadPatterns(patterns) }
+        } catch {
             throw CommandError(refusal: "\(error)")
         }
         guard isForGuests || life <= Limits.invitationLife else {

@@ -205,7 +205,7 @@ struct Join: Command {
     ) throws(CommandError) {
         guard let current else { return }
         let domain = current.bundle.trustDomain
-        guard leave || !code.matchesBundle(current.bundle) else {
+        guard leave || !code.matchesTrustBundle(current.bundle) else {
             throw CommandError(
                 "this host is in \(domain) already, as \(current.issuer?.identity?.description ?? "?")",
                 fix: "if this host was removed, run mesh join --leave, otherwise there is nothing to do; "

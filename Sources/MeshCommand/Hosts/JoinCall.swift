@@ -40,7 +40,7 @@ struct JoinCall {
         switch answer {
         case .refused(let reason): throw CommandError(refusal: reason)
         case .admitted(let grant, let inviter, let manages):
-            guard code.matchesBundle(grant.bundle) else {
+            guard code.matchesTrustBundle(grant.bundle) else {
                 throw CommandError(
                     "the trust domain of the host at \(address) does not match the token",
                     fix: "don't trust that host; create a new join token on the intended host")

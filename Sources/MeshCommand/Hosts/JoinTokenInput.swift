@@ -21,7 +21,7 @@ enum JoinTokenInput {
             StandardError.write("Enter the token that mesh invite printed on the other host:\n")
         }
         while true {
-            do throws(InvitationTextError) {
+            do throws(JoinTokenTextError) {
                 return (try JoinToken(typed: String(text.prefix { $0 != "#" })), text)
             } catch {
                 // Read the rest of an incomplete token from standard input, because a shell uses only the first pasted line as
@@ -50,7 +50,7 @@ enum JoinTokenInput {
         return count > 0 ? " " + String(decoding: buffer[..<count], as: UTF8.self) : nil
     }
 
-    static func failure(_ error: InvitationTextError) -> CommandError {
+    static func failure(_ error: JoinTokenTextError) -> CommandError {
         switch error {
         case .empty:
             CommandError(

@@ -28,9 +28,9 @@ struct SessionPathFormatter {
         let place = endpoint ?? "?"
         let reason = obstacle.map { ", since \($0)" } ?? ""
         switch path {
-        case LinkPath.calledBack.rawValue:
+        case SessionConnectionPath.calledBack.rawValue:
             return isOwnCall ? "called back from \(place)\(reason)" : "called back by this side, at \(place)"
-        case LinkPath.relayed.rawValue:
+        case SessionConnectionPath.relayed.rawValue:
             return "relayed by \(hosts[place].map { "\($0), " } ?? "")\(place)\(reason)"
         default: return "\(place), dialled by \(isOwnCall ? "this side" : "the other side")"
         }

@@ -73,5 +73,7 @@ enum DomainParticipation {
 }
 
 extension JoinToken {
-    func isOfSameDomain(_ current: TrustFiles?) -> Bool { current.map { matchesBundle($0.bundle) } ?? false }
+    func isOfSameDomain(_ current: TrustFiles?) -> Bool {
+        current.map { matchesTrustBundle($0.bundle) } ?? false
+    }
 }

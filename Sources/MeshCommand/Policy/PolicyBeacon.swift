@@ -47,7 +47,8 @@ struct PolicyBeacon: ParsableCommand {
         var sent: UInt64 = 0
         var link = try PolicyLink(paths)
         while true {
-            let beacon = FreshnessBeacon.signed(of: files.bundle.id, at: WallTime.current(), by: signer)
+            let beacon = FreshnessBeacon.signedBeaconBytes(
+                of: files.bundle.id, at: WallTime.current(), by: signer)
             var isTaken = try link?.send(beacon: beacon) ?? false
             if !isTaken {
                 link = try PolicyLink(paths)

@@ -66,7 +66,7 @@ struct PolicyChanges {
         }
         let before = current.map(CompiledPolicy.init)
         let after = compiled
-        let now = PolicyTime(KeyFiles.now())
+        let now = PolicyClockReadings(KeyFiles.now())
         simulatePairs(before, after, now)
         simulateLiveFlows(instances, after, now)
     }
@@ -87,7 +87,7 @@ struct PolicyChanges {
 
     /// Returns whether the policy allows the flow, and the deciding rule. A missing policy, or one in audit mode, denies nothing.
     private static func allows(
-        _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyTime
+        _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyClockReadings
     ) -> (Bool, rule: String?) {
         guard let policy else { return (true, nil) }
         let verdict = policy.verdict(question, at: now)
@@ -95,7 +95,7 @@ struct PolicyChanges {
     }
 
     private mutating func simulatePairs(
-        _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyTime
+        _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyClockReadings
     ) {
         for question in permittedFlowQueries(among: configurations) + publishedPortQueries(of: configurations)
         {
@@ -122,7 +122,7 @@ struct PolicyChanges {
                     }
                     for own in subjects.subjects(of: caller.workload) {
                         permitted += subjects.subjects(of: callee.workload).map {
-                            PolicyQuery.flow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
+                            PolicyQuery.forFlow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
                         }
                     }
                 }
@@ -138,14 +138,14 @@ struct PolicyChanges {
             configuration.publish.filter { seen.insert("\(configuration.workload) \($0.spelling)").inserted }
                 .flatMap { publication in
                     subjects.subjects(of: configuration.workload).compactMap {
-                        PolicyQuery.outsideClients(publication, of: configuration, $0)
+                        PolicyQuery.forOutsideClients(publication, of: configuration, $0)
                     }
                 }
         }
     }
 
     private mutating func simulateLiveFlows(
-        _ instances: [Instance], _ after: CompiledPolicy, _ now: PolicyTime
+        _ instances: [Instance], _ after: CompiledPolicy, _ now: PolicyClockReadings
     ) {
         var seen: Set<String> = []
         for (instance, flow) in Flow.live(of: instances) {
@@ -163,7 +163,7 @@ struct PolicyChanges {
     private func question(of flow: Flow, at instance: Instance) -> PolicyQuery? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {
-            var question = PolicyQuery.flow(
+            var question = PolicyQuery.forFlow(
                 from: from, to: to, port, isInspected: isInspected(port, of: to.workload))
             if flow.carriesChannels { question.channel = .any }
             return question
@@ -186,10 +186,12 @@ extension DecisionPreview {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
         let own = SidecarInputs(configuration: caller, standing: nil)
         let other = SidecarInputs(configuration: callee, standing: nil)
-        return DecisionPreview.callerDecision(own, calls: callee.workload, knownAs: nil, port: port, at: now)
-            .isAllowed
+        return DecisionPreview.callerDecision(
+            own, callee: callee.workload, calleeInputs: nil, port: port, at: now
+        )
+        .isAllowed
             && DecisionPreview.calleeDecision(
-                other, isCalledBy: caller.workload, knownAs: nil, port: port, at: now
+                other, caller: caller.workload, callerInputs: nil, port: port, at: now
             )
             .isAllowed
     }

@@ -12,8 +12,8 @@ import Workloads
 /// The content of a policy file: a `PolicyDocument` without its domain, epoch and issue time.
 struct CompiledPolicyFile {
     var mode = PolicyDocument.Mode.enforce
-    var unmatched = PolicyDocument.Unmatched.deny
-    var discovery = PolicyDocument.Discovery.configs
+    var unmatched = PolicyDocument.UnmatchedFlowAction.deny
+    var discovery = PolicyDocument.HostDiscoveryMode.configs
     var rules: [PolicyRule] = []
     var revocations: [PolicyRevocation] = []
     var locks: [PolicyLock] = []
@@ -147,10 +147,10 @@ struct PolicyCompiler {
             policy.mode = try PolicyGrammar.choice(value, "mode", PolicyDocument.Mode.allCases, \.name)
         case "unmatched":
             policy.unmatched = try PolicyGrammar.choice(
-                value, "unmatched", PolicyDocument.Unmatched.allCases, \.name)
+                value, "unmatched", PolicyDocument.UnmatchedFlowAction.allCases, \.name)
         case "discover":
             policy.discovery = try PolicyGrammar.choice(
-                value, "discover", PolicyDocument.Discovery.allCases, \.name)
+                value, "discover", PolicyDocument.HostDiscoveryMode.allCases, \.name)
         case "freshness": try parseFreshness(value)
         case "rules":
             let items = try PolicyGrammar.items(

@@ -55,8 +55,8 @@ struct PolicyDraft {
 
     func signed() throws(CommandError) -> SignedPolicy {
         var document = document
-        let isSame = former.map { document.hasSameRules(of: $0) } ?? false
-        document.becomeSuccessor(held, rulesSince: isSame ? nil : WallTime.current())
+        let isSame = former.map { document.hasSameRules(as: $0) } ?? false
+        document.prepareAsSuccessor(of: held, rulesChangedAt: isSame ? nil : WallTime.current())
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {
@@ -78,7 +78,7 @@ struct PolicyDraft {
         guard held.count > 1 else { return [] }
         let joined = ["it replaces \(held.count) independently signed policies"]
         guard let former = former ?? PolicyDocument.merged(held) else { return joined }
-        let lost = held.filter { !$0.document.hasSameRules(of: former) }
+        let lost = held.filter { !$0.document.hasSameRules(as: former) }
         return joined
             + lost.map { policy in
                 let names = policy.document.allRules.map(\.name)

@@ -111,13 +111,15 @@ struct PolicyRuleReader {
     // MARK: Callers and callees
 
     /// Parses `from` or `to`: a name pattern, a list of patterns, or a mapping that adds conditions on the certificate.
-    private func party(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> PolicyRule.Party {
+    private func party(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem)
+        -> PolicyRule.WorkloadMatcher
+    {
         guard case .mapping(let pairs) = value.content else {
-            return PolicyRule.Party(try patterns(value, key))
+            return PolicyRule.WorkloadMatcher(try patterns(value, key))
         }
         let values = try ConfigurationCompiler.uniqueKeys(
             pairs, known: ["name", "labels", "version", "digest", "self"], what: key)
-        var party = PolicyRule.Party.anyone
+        var party = PolicyRule.WorkloadMatcher.anyone
         if let value = values["name"] { party.patterns = try patterns(value, "name") }
         try parseConditions(&party, values)
         return party
@@ -135,7 +137,7 @@ struct PolicyRuleReader {
 
     /// Reads the conditions on a certificate. Each is set only if the file gives it.
     private func parseConditions(
-        _ party: inout PolicyRule.Party, _ values: [String: YAMLValue]
+        _ party: inout PolicyRule.WorkloadMatcher, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {
         if let value = values["labels"] {
             let pairs = try PolicyGrammar.pairs(value, "labels")
@@ -188,10 +190,10 @@ struct PolicyRuleReader {
         return [try ConfigurationCompiler.parsePort(value)]
     }
 
-    private static func window(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.Window {
+    private static func window(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.TimeWindow {
         let values = try PolicyGrammar.mapping(
             value, known: ["from", "until", "daily"], what: "window", example: "{daily: 22:00-06:00}")
-        var window = PolicyRule.Window()
+        var window = PolicyRule.TimeWindow()
         if let value = values["from"] { window.notBefore = try PolicyGrammar.time(value, "from") }
         if let value = values["until"] { window.notAfter = try PolicyGrammar.time(value, "until") }
         if let value = values["daily"] { window.daily = try daily(value) }
@@ -203,7 +205,9 @@ struct PolicyRuleReader {
     }
 
     /// Parses a daily time range in UTC, such as `22:00-06:00`.
-    private static func daily(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.Window.Daily {
+    private static func daily(_ value: YAMLValue) throws(ConfigurationProblem)
+        -> PolicyRule.TimeWindow.DailyPeriod
+    {
         let ends = try ConfigurationCompiler.text(value, "daily")
             .split(separator: "-", omittingEmptySubsequences: false).map(minute)
         guard ends.count == 2, let start = ends[0], let end = ends[1], start != end, start < 1440 else {
@@ -211,7 +215,7 @@ struct PolicyRuleReader {
                 line: value.line, "daily is \(value.errorDescription), which is not a valid time range",
                 fix: "write two times of day in UTC, such as 22:00-06:00")
         }
-        return PolicyRule.Window.Daily(start: start, end: end)
+        return PolicyRule.TimeWindow.DailyPeriod(start: start, end: end)
     }
 
     /// Parses `HH:MM` as minutes after midnight. `24:00` is accepted.

@@ -57,9 +57,9 @@ struct PolicyTest: Command {
         // Test every pair of instances, because a flow may be routed to an instance for which it is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
-                let question = PolicyQuery.flow(
+                let question = PolicyQuery.forFlow(
                     from: own, to: other, port, isInspected: changes.isInspected(port, of: callee))
-                let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))
+                let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.now()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }
         }

@@ -47,7 +47,7 @@ enum PolicyText {
             + "{\(conditions.joined(separator: ", "))}}"
     }
 
-    private static func party(_ party: PolicyRule.Party) -> String {
+    private static func party(_ party: PolicyRule.WorkloadMatcher) -> String {
         let names = texts(party.patterns.map(\.description))
         var conditions: [String] = []
         if !party.labels.isEmpty {
@@ -67,7 +67,7 @@ enum PolicyText {
             ? YAMLText.scalar(texts[0]) : "[\(texts.map(YAMLText.scalar).joined(separator: ", "))]"
     }
 
-    private static func window(_ window: PolicyRule.Window) -> String {
+    private static func window(_ window: PolicyRule.TimeWindow) -> String {
         var parts: [String] = []
         if let start = window.notBefore { parts.append("from: \(time(start))") }
         if let end = window.notAfter { parts.append("until: \(time(end))") }

@@ -55,8 +55,8 @@ struct Split: Command {
 }
 
 enum SplitGrammar {
-    static func shares(_ words: [String]) throws(CommandError) -> [TrafficSplit.Share] {
-        var shares: [TrafficSplit.Share] = []
+    static func shares(_ words: [String]) throws(CommandError) -> [TrafficSplit.VersionWeight] {
+        var shares: [TrafficSplit.VersionWeight] = []
         for word in words {
             let parts = word.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
             let number = parts.last.map { $0.hasSuffix("%") ? String($0.dropLast()) : $0 } ?? ""
@@ -88,7 +88,7 @@ enum SplitGrammar {
     }
 
     /// Formats the shares as percentages of their sum, such as `1.4: 95 %, 2.0: 5 %`.
-    static func percent(_ shares: [TrafficSplit.Share]) -> String {
+    static func percent(_ shares: [TrafficSplit.VersionWeight]) -> String {
         let whole = shares.reduce(0) { $0 + Int($1.weight) }
         return shares.map { "\($0.version): \(percent(Int($0.weight), of: whole))" }.joined(separator: ", ")
     }

@@ -63,7 +63,7 @@ struct SplitReport {
     }
 
     /// Returns a warning for each version that has a share but isn't running, and for each running version that has no share.
-    func warning(of shares: [TrafficSplit.Share]) -> String {
+    func warning(of shares: [TrafficSplit.VersionWeight]) -> String {
         let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
         let taken = Set(running.compactMap { place.shareIndex(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")

@@ -16,7 +16,7 @@ package struct RunnerRunIdentity: Hashable, Sendable {
     package var number: UInt64
     /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
-    /// The time of the `HostRestoration` by which this machine became the host, or 0 if it wasn't restored.
+    /// The time of the `HostRestorationRecord` by which this machine became the host, or 0 if it wasn't restored.
     package var restoration: UInt64
     /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
     package var code: [UInt8] = []
@@ -56,7 +56,7 @@ package struct CloneDetector: Sendable {
     ///
     /// - Returns: whether the identity belongs to a newly seen other run, which should be sent a heartbeat immediately.
     package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
-        // Ignore this run's own identity. Also ignore a run with a different restoration time, because `HostRestoration` settles
+        // Ignore this run's own identity. Also ignore a run with a different restoration time, because `HostRestorationRecord` settles
         // the conflict between a restored host and its original.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == authenticationCode(for: own) { isClone = true }

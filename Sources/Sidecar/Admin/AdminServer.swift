@@ -14,8 +14,8 @@ final class AdminServer {
     private let driver: Driver
     private var socket: AdminSocket?
     private lazy var pings = PingHandler(driver)
-    private lazy var drills = DrillHandler(driver)
-    private lazy var replacement = ReplaceHandler(driver)
+    private lazy var drills = CutDrillHandler(driver)
+    private lazy var replacement = SidecarReplacementHandler(driver)
 
     init(_ driver: Driver) { self.driver = driver }
 
@@ -34,7 +34,7 @@ final class AdminServer {
     func close() { socket?.close() }
 
     /// Closes and forgets the socket, because its path now belongs to the next sidecar.
-    func releaseSocket() {
+    func closeAndForgetSocket() {
         socket?.close()
         socket = nil
     }
@@ -44,24 +44,24 @@ final class AdminServer {
         switch route {
         case .live: answer(.text(200, "live"))
         case .ready:
-            answer(readiness())
+            answer(readinessResponse())
         case .metrics:
-            afterHTTPSync { [self] in
+            afterHTTPProxySync { [self] in
                 answer(
                     AdminResponse(
-                        status: 200, contentType: MetricsText.contentType,
-                        body: Array(MetricsHandler(driver: driver).render().utf8)))
+                        status: 200, contentType: PrometheusTextWriter.contentType,
+                        body: Array(MetricsHandler(driver: driver).renderMetrics().utf8)))
             }
         case .flows: answer(flowsResponse())
         case .configuration: answer(configurationResponse())
-        case .status: answer(StatusHandler(driver: driver).response())
-        case .identity: answer(IdentityHandler(driver: driver).response())
+        case .status: answer(StatusHandler(driver: driver).statusResponse())
+        case .identity: answer(IdentityHandler(driver: driver).identityResponse())
         case .certificates: answer(IdentityHandler(driver: driver).certificatesResponse())
-        case .describeReplacement: replacement.describe(answer)
+        case .describeReplacement: replacement.describeReplacement(answer)
         case .reload:
-            let response: AdminResponse = reload(request.body)
-            afterHTTPSync { answer(response) }
-        case .renew: answer(IdentityHandler(driver: driver).renew())
+            let response: AdminResponse = reloadConfiguration(request.body)
+            afterHTTPProxySync { answer(response) }
+        case .renew: answer(IdentityHandler(driver: driver).startRenewal())
         case .shutdown: answer(shutDown())
         case .withdraw:
             guard driver.isBeside else {
@@ -70,19 +70,19 @@ final class AdminServer {
             driver.drainer.redirectCallers { answer(.text(200, "withdrawn")) }
         case .ping: pings.ping(request.body, answer)
         case .pingLarge: pings.pingLarge(request.body, answer)
-        case .drill: drills.start(request.body, answer)
+        case .drill: drills.startDrill(request.body, answer)
         case .readiness: answer(setReadiness(request.body))
-        case .replace: answer(replacement.replace(request.body))
-        case .cut: answer(cutCalls(request.body))
+        case .replace: answer(replacement.startReplacement(request.body))
+        case .cut: answer(cutOutboundConnections(request.body))
         }
     }
 
     /// Calls `body` once the HTTP proxy process, if any, has applied the current rules and reported its counters.
-    private func afterHTTPSync(_ body: @escaping () -> Void) {
-        if let http = driver.http { http.sync { _ in body() } } else { body() }
+    private func afterHTTPProxySync(_ body: @escaping () -> Void) {
+        if let http = driver.http { http.synchronizeWithProcess { _ in body() } } else { body() }
     }
 
-    private func readiness() -> AdminResponse {
+    private func readinessResponse() -> AdminResponse {
         let isGuest: Bool = driver.identity.credentials?.current.chain.first?.isGuest == true
         if isGuest, !driver.identity.hasValidCertificate {
             return .text(
@@ -112,10 +112,12 @@ final class AdminServer {
     private func flowsResponse() -> AdminResponse {
         let now = Now.current()
         let outside = driver.ports.portProxy?.connectedClients() ?? []
-        let live = driver.core.liveFlows(at: now) + outside.compactMap { driver.core.record(of: $0, at: now) }
+        let live =
+            driver.core.liveFlowRecords(at: now)
+            + outside.compactMap { driver.core.flowRecord(for: $0, at: now) }
         return .json { json in
             json.member("flows", array: live) { writer, record in
-                writer.object { record.write(to: &$0) }
+                writer.writeObject { record.write(to: &$0) }
             }
         }
     }
@@ -132,7 +134,7 @@ final class AdminServer {
     // MARK: Requests that change state
 
     /// Applies a configuration in canonical form, or returns an error and changes nothing.
-    private func reload(_ body: [UInt8]) -> AdminResponse {
+    private func reloadConfiguration(_ body: [UInt8]) -> AdminResponse {
         let new: WorkloadConfiguration
         do {
             var read = try WorkloadConfiguration(canonical: body)
@@ -154,15 +156,15 @@ final class AdminServer {
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")
         }
-        if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
+        if let problem = driver.ports.openPortsForReload(new) { return .text(409, problem) }
         let changed = old.changedReloadableKeys(in: new)
         if !changed.isEmpty {
             driver.submit(.configuration(new))
             driver.channels.applyConfiguration()
             driver.tap.warnIfEgressOverlapsMesh()
             if new.records == .required { driver.recorder.writer.openEagerly() }
-            driver.recorder.configureSpans(for: driver.core.configuration)
-            RecordSweeper.saveRights(new.accessRules, in: driver.paths)
+            driver.recorder.configureSpanExporter(for: driver.core.configuration)
+            FlowRecordSweeper.saveAccessRules(new.accessRules, in: driver.paths)
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
             if new.isBeside {
@@ -175,7 +177,7 @@ final class AdminServer {
     }
 
     /// Cuts the open connections of one `calls` entry. New connections are still allowed.
-    private func cutCalls(_ body: [UInt8]) -> AdminResponse {
+    private func cutOutboundConnections(_ body: [UInt8]) -> AdminResponse {
         let text = String(decoding: body, as: UTF8.self)
         guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
             return .text(404, "request body matches no entry in calls")
@@ -215,7 +217,7 @@ extension WorkloadConfiguration {
         json.member("command", strings: command)
         json.member("user", user.spelling)
         json.member("serves", array: serves) { writer, port in
-            writer.object {
+            writer.writeObject {
                 $0.member("port", port.port)
                 $0.member("protocol", port.protocol.description)
                 if let declared = httpProtocol(of: port) {
@@ -226,7 +228,7 @@ extension WorkloadConfiguration {
             }
         }
         json.member("accepts", array: accepts) { writer, accept in
-            writer.object {
+            writer.writeObject {
                 $0.member("from", accept.from.description)
                 $0.member("ports", array: accept.ports) { $0.value($1) }
                 if !accept.requests.isEmpty {

@@ -76,9 +76,9 @@ struct FlowMetrics {
         case .minute, .repeated: break
         case .denied: if record.port.port == 0 { names += 1 } else { denied += 1 }
         case .refused: if let reason = record.reason { refused[reason, default: 0] += 1 }
-        case .open: update(record) { $0.opened += 1 }
+        case .open: updateTotals(record) { $0.opened += 1 }
         case .close:
-            update(record) {
+            updateTotals(record) {
                 $0.closed += 1
                 $0.sent &+= record.bytesSent
                 $0.received &+= record.bytesReceived
@@ -108,7 +108,7 @@ struct FlowMetrics {
         }.map { (key: $0.key, totals: $0.value) }
     }
 
-    private mutating func update(_ record: FlowRecord, _ change: (inout Totals) -> Void) {
+    private mutating func updateTotals(_ record: FlowRecord, _ change: (inout Totals) -> Void) {
         var key = Key(record)
         if let last, last.key == key { return change(&totals.values[last.index]) }
         if totals[key] == nil, totals.count >= Limits.metricSeriesMaximum {

@@ -10,7 +10,7 @@ import Workloads
 struct IdentityHandler {
     let driver: Driver
 
-    func response() -> AdminResponse {
+    func identityResponse() -> AdminResponse {
         guard let source = driver.identity.credentials else {
             return .text(503, "no certificate has been issued yet")
         }
@@ -25,19 +25,19 @@ struct IdentityHandler {
             json.member("bundle", credential.bundle.sequence)
             json.member("serial", credential.certificate.serial)
             json.member("chain", array: Self.chain(of: credential)) { writer, certificate in
-                writer.object { Self.write(certificate, at: now.wall, to: &$0) }
+                writer.writeObject { Self.write(certificate, at: now.wall, to: &$0) }
             }
             json.member("bundle_roots", strings: credential.bundle.roots.map { $0.signingKey.keyID.hex })
             Self.write(credential.certificate.executable, to: &json)
             writeRenewal(of: credential, at: now, to: &json)
             json.member("replaced_keys", array: source.replaced) { writer, old in
-                writer.object {
+                writer.writeObject {
                     $0.member("static_key", hex: old.staticKey.publicKey.bytes)
                     $0.member("not_after", old.certificate.notAfter.rfc3339)
                 }
             }
             json.member("peers", array: driver.core.sessions) { writer, peer in
-                writer.object { Self.write(peer.peer, bundle: peer.bundle, to: &$0) }
+                writer.writeObject { Self.write(peer.peer, bundle: peer.bundle, to: &$0) }
             }
         }
     }
@@ -97,7 +97,7 @@ struct IdentityHandler {
     }
 
     /// Handles `POST /renew` by starting a certificate renewal. The client sees the new serial number in `/identity` once it completes.
-    func renew() -> AdminResponse {
+    func startRenewal() -> AdminResponse {
         guard let serial = driver.identity.credentials?.current.certificate.serial else {
             return .text(503, "no certificate has been issued yet")
         }
@@ -115,7 +115,7 @@ struct IdentityHandler {
             json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
             json.member("peers", array: driver.sessions.links.values.compactMap { $0.peer?.certificate }) {
                 writer, leaf in
-                writer.object { $0.member("leaf", hex: leaf.encoded) }
+                writer.writeObject { $0.member("leaf", hex: leaf.encoded) }
             }
         }
     }

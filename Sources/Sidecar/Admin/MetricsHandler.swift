@@ -11,29 +11,29 @@ import Workloads
 struct MetricsHandler {
     let driver: Driver
 
-    func render() -> String {
-        let totals = driver.recorder.metrics.totals(with: driver.core.liveFlows(at: Now.current()))
-        var text = MetricsText()
-        Self.writeTransport(totals, to: &text)
-        Self.writeIstio(totals, to: &text)
-        writeMesh(to: &text)
-        writeHTTP(to: &text)
-        writeRecords(to: &text)
-        writeProcess(to: &text)
+    func renderMetrics() -> String {
+        let totals = driver.recorder.metrics.totals(with: driver.core.liveFlowRecords(at: Now.current()))
+        var text = PrometheusTextWriter()
+        Self.writeLinkerdTCPMetrics(totals, to: &text)
+        Self.writeIstioMetrics(totals, to: &text)
+        writeMeshMetrics(to: &text)
+        writeHTTPMetrics(to: &text)
+        writeFlowRecordMetrics(to: &text)
+        writeProcessMetrics(to: &text)
         return text.text
     }
 
     private typealias Series = [(key: FlowMetrics.Key, totals: FlowMetrics.Totals)]
 
     /// Uses the metric names of linkerd's proxy. Written bytes go to the peer, and read bytes come from it.
-    private static func writeTransport(_ series: Series, to text: inout MetricsText) {
+    private static func writeLinkerdTCPMetrics(_ series: Series, to text: inout PrometheusTextWriter) {
         func family(
             _ name: String, _ kind: MetricKind, _ help: String,
             _ value: (FlowMetrics.Totals) -> UInt64
         ) {
             text.addFamily(name, kind, help) { family in
                 for (key, totals) in series {
-                    family.sample(
+                    family.addSample(
                         [
                             ("direction", key.direction.rawValue), ("peer", key.peer),
                             ("src_version", key.sourceVersion), ("dst_version", key.destinationVersion),
@@ -51,11 +51,11 @@ struct MetricsHandler {
     }
 
     /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
-    private static func writeIstio(_ series: Series, to text: inout MetricsText) {
+    private static func writeIstioMetrics(_ series: Series, to text: inout PrometheusTextWriter) {
         func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
             text.addFamily(name, .counter, help) { family in
                 for (key, totals) in series {
-                    family.sample(labels(of: key), value(key.direction == .outbound, totals))
+                    family.addSample(istioLabels(of: key), value(key.direction == .outbound, totals))
                 }
             }
         }
@@ -69,8 +69,8 @@ struct MetricsHandler {
         }
     }
 
-    private static func labels(of key: FlowMetrics.Key) -> [(String, String)] {
-        func end(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
+    private static func istioLabels(of key: FlowMetrics.Key) -> [(String, String)] {
+        func peerLabels(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
             let workload = (try? SPIFFEIdentity(parsing: identity))?.workload
             return [
                 ("\(side)_workload", workload?.name ?? "unknown"),
@@ -79,12 +79,12 @@ struct MetricsHandler {
             ]
         }
         return [("reporter", key.direction == .outbound ? "source" : "destination")]
-            + end("source", key.source, key.sourceVersion)
-            + end("destination", key.destination, key.destinationVersion)
+            + peerLabels("source", key.source, key.sourceVersion)
+            + peerLabels("destination", key.destination, key.destinationVersion)
             + [("request_protocol", key.flowProtocol.description)]
     }
 
-    private func writeMesh(to text: inout MetricsText) {
+    private func writeMeshMetrics(to text: inout PrometheusTextWriter) {
         text.addSingleSample(
             "mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
         text.addSingleSample(
@@ -94,8 +94,8 @@ struct MetricsHandler {
             "mesh_handshakes_failed_total", .counter,
             "Failed handshakes from callers that knew this sidecar's key.",
             driver.counters.failedHandshakes)
-        writeChannels(to: &text)
-        writeInstances(to: &text)
+        writePubSubMetrics(to: &text)
+        writeCalleeInstanceMetrics(to: &text)
         text.addSingleSample(
             "mesh_sessions", .gauge, "Sessions with peers, dials included.", driver.sessions.links.count)
         text.addSingleSample(
@@ -105,7 +105,7 @@ struct MetricsHandler {
             "mesh_decision_epoch", .gauge, "Incremented whenever an authorization decision may change.",
             driver.core.decisionEpoch.number)
         writePolicyMetrics(to: &text)
-        writeIdentity(to: &text)
+        writeCertificateMetrics(to: &text)
         if let certificate = driver.identity.credentials?.current.certificate {
             text.addSingleSample(
                 "mesh_certificate_not_after_seconds", .gauge, "Certificate expiry, as Unix time.",
@@ -114,10 +114,10 @@ struct MetricsHandler {
         text.addSingleSample(
             "mesh_certificate_renewal_failures_total", .counter, "Failed certificate renewals.",
             driver.counters.renewalFailures)
-        Self.writeReasons(
+        Self.writeCountsByCloseReason(
             "mesh_flows_cut_total", "Open flows cut by a sidecar.", driver.recorder.metrics.cuts,
             to: &text)
-        Self.writeReasons(
+        Self.writeCountsByCloseReason(
             "mesh_flows_refused_total", "Flows that never opened.", driver.recorder.metrics.refused, to: &text
         )
         text.addSingleSample(
@@ -131,7 +131,7 @@ struct MetricsHandler {
             driver.counters.refusedConnections)
     }
 
-    private func writeRecords(to text: inout MetricsText) {
+    private func writeFlowRecordMetrics(to text: inout PrometheusTextWriter) {
         let own = driver.recorder.writer.counts
         text.addSingleSample("mesh_records_written_total", .counter, "Records on disk.", own.written)
         text.addSingleSample(
@@ -148,11 +148,11 @@ struct MetricsHandler {
             driver.core.isRecordingPressed ? 1 : 0)
         text.addFamily("mesh_queue_drops_total", .counter, "Entries dropped by a full queue or disk.") {
             family in
-            family.sample([("queue", "records")], own.dropped)
-            family.sample([("queue", "disk")], own.failed)
-            family.sample([("queue", "names")], driver.dns.refusedCount)
+            family.addSample([("queue", "records")], own.dropped)
+            family.addSample([("queue", "disk")], own.failed)
+            family.addSample([("queue", "names")], driver.dns.refusedCount)
             if let spans = driver.recorder.spans {
-                family.sample([("queue", "spans")], spans.queue.droppedCount)
+                family.addSample([("queue", "spans")], spans.queue.droppedCount)
             }
         }
         if let spans = driver.recorder.spans {
@@ -161,12 +161,12 @@ struct MetricsHandler {
         }
     }
 
-    private static func writeReasons(
-        _ name: String, _ help: String, _ counts: [CloseReason: UInt64], to text: inout MetricsText
+    private static func writeCountsByCloseReason(
+        _ name: String, _ help: String, _ counts: [CloseReason: UInt64], to text: inout PrometheusTextWriter
     ) {
         text.addFamily(name, .counter, help) { family in
             for (reason, count) in counts.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
-                family.sample([("reason", reason.name)], count)
+                family.addSample([("reason", reason.name)], count)
             }
         }
     }
@@ -179,21 +179,22 @@ struct MetricsHandler {
         return resident.map { $0 * UInt64(sysconf(Int32(_SC_PAGESIZE))) }
     }
 
-    private static func seconds(of clock: clockid_t) -> Double {
+    private static func cpuSeconds(of clock: clockid_t) -> Double {
         var used = timespec()
         clock_gettime(clock, &used)
         return Double(used.tv_sec) + Double(used.tv_nsec) / 1e9
     }
 
-    private func writeState(to text: inout MetricsText) {
+    private func writeStateStoreMetrics(to text: inout PrometheusTextWriter) {
         guard let state = driver.replica.state else { return }
         text.addSingleSample(
             "mesh_state_restarts_total", .counter, "Exits of the state process since this sidecar started.",
             state.restarts)
-        Self.writeUsage(of: state.processID, prefix: "mesh_state", title: "the state's process", to: &text)
+        Self.writeResourceUsage(
+            of: state.processID, prefix: "mesh_state", title: "the state's process", to: &text)
     }
 
-    private func writeHTTP(to text: inout MetricsText) {
+    private func writeHTTPMetrics(to text: inout PrometheusTextWriter) {
         guard let http = driver.http else { return }
         http.ports?.metrics.write(to: &text)
         text.addSingleSample(
@@ -206,11 +207,11 @@ struct MetricsHandler {
         text.addSingleSample(
             "mesh_http_restarts_total", .counter, "Exits of the HTTP process since this sidecar started.",
             http.restarts)
-        Self.writeUsage(of: http.processID, prefix: "mesh_http", title: "the HTTP process", to: &text)
+        Self.writeResourceUsage(of: http.processID, prefix: "mesh_http", title: "the HTTP process", to: &text)
     }
 
-    private static func writeUsage(
-        of process: pid_t?, prefix: String, title: String, to text: inout MetricsText
+    private static func writeResourceUsage(
+        of process: pid_t?, prefix: String, title: String, to text: inout PrometheusTextWriter
     ) {
         var clock = clockid_t()
         guard let process, let resident = Self.residentBytes(of: String(process)),
@@ -219,26 +220,26 @@ struct MetricsHandler {
         text.addSingleSample(
             prefix + "_resident_memory_bytes", .gauge, "Resident memory of \(title).", resident)
         text.addFamily(prefix + "_cpu_seconds_total", .counter, "CPU time used by \(title).") {
-            $0.sample([], seconds: Self.seconds(of: clock))
+            $0.addSample([], seconds: Self.cpuSeconds(of: clock))
         }
     }
 
-    private func writeProcess(to text: inout MetricsText) {
-        writeState(to: &text)
+    private func writeProcessMetrics(to text: inout PrometheusTextWriter) {
+        writeStateStoreMetrics(to: &text)
         if let resident = Self.residentBytes(of: "self") {
             text.addSingleSample("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
         }
         let secrets = SecretMemory.pages
         text.addFamily("mesh_secret_memory_bytes", .gauge, "Key memory, by whether it is locked.") {
             family in
-            family.sample([("locked", "yes")], secrets.locked)
-            family.sample([("locked", "no")], secrets.unlocked)
+            family.addSample([("locked", "yes")], secrets.locked)
+            family.addSample([("locked", "no")], secrets.unlocked)
         }
         text.addSingleSample(
             "mesh_confinement_failures", .gauge, "Privileges that the kernel wouldn't let this process drop.",
             driver.counters.confinementFailures + (driver.replica.state?.confinementFailures ?? 0))
         text.addFamily("process_cpu_seconds_total", .counter, "CPU time used.") { family in
-            family.sample([], seconds: Self.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
+            family.addSample([], seconds: Self.cpuSeconds(of: CLOCK_PROCESS_CPUTIME_ID))
         }
         text.addSingleSample(
             "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",
@@ -248,7 +249,7 @@ struct MetricsHandler {
             driver.counters.descriptorsMaximum)
     }
 
-    private func writeChannels(to text: inout MetricsText) {
+    private func writePubSubMetrics(to text: inout PrometheusTextWriter) {
         guard driver.core.configuration.hasChannels else { return }
         let counts = driver.channels.counts
         text.addSingleSample(
@@ -271,7 +272,7 @@ struct MetricsHandler {
 
     // MARK: Callee, policy and identity metrics
 
-    private func writeInstances(to text: inout MetricsText) {
+    private func writeCalleeInstanceMetrics(to text: inout PrometheusTextWriter) {
         let all = driver.core.status.calls.flatMap { call in call.instances.map { (call.target, $0) } }
         guard !all.isEmpty else { return }
         let exported = all.prefix(Limits.instanceSeriesMaximum)
@@ -280,7 +281,9 @@ struct MetricsHandler {
             _ value: (MeshStatus.CalleeInstance) -> UInt64
         ) {
             text.addFamily(name, kind, help) { family in
-                for (callee, known) in exported { family.sample(Self.labels(callee, known), value(known)) }
+                for (callee, known) in exported {
+                    family.addSample(Self.calleeInstanceLabels(callee, known), value(known))
+                }
             }
         }
         text.addFamily(
@@ -289,7 +292,7 @@ struct MetricsHandler {
         ) { family in
             for (callee, known) in exported {
                 guard let latency = known.latency else { continue }
-                family.sample(Self.labels(callee, known), seconds: latency.seconds)
+                family.addSample(Self.calleeInstanceLabels(callee, known), seconds: latency.seconds)
             }
         }
         family("mesh_callee_instance_flows_total", .counter, "Flows sent to a callee instance.") {
@@ -316,7 +319,7 @@ struct MetricsHandler {
             all.count - exported.count)
     }
 
-    private static func labels(
+    private static func calleeInstanceLabels(
         _ callee: WorkloadName, _ known: MeshStatus.CalleeInstance
     ) -> [(String, String)] {
         [
@@ -326,7 +329,7 @@ struct MetricsHandler {
         ]
     }
 
-    private func writePolicyMetrics(to text: inout MetricsText) {
+    private func writePolicyMetrics(to text: inout PrometheusTextWriter) {
         let status = driver.core.status.policy
         text.addSingleSample(
             "mesh_policy_epoch", .gauge, "Epoch of the signed policy in force.", status?.head.epoch ?? 0)
@@ -340,14 +343,14 @@ struct MetricsHandler {
         if status?.asksForBeacons == true {
             let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
             text.addFamily("mesh_policy_fresh_seconds", .gauge, "Time until the newest beacon expires.") {
-                $0.sample([], seconds: left)
+                $0.addSample([], seconds: left)
             }
         }
         driver.cuts.latencies.write(to: &text)
     }
 
     /// Writes the expiry of each certificate in the chain, and whether its renewal is overdue.
-    private func writeIdentity(to text: inout MetricsText) {
+    private func writeCertificateMetrics(to text: inout PrometheusTextWriter) {
         guard let credential = driver.identity.credentials?.current else { return }
         let now = Now.current().wall
         let chain = IdentityHandler.chain(of: credential)
@@ -355,7 +358,7 @@ struct MetricsHandler {
             "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
             "Expiry of each certificate in the chain, as Unix time."
         ) { family in
-            for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
+            for one in chain { family.addSample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
         }
         text.addFamily(
             "mesh_identity_renewal_overdue", .gauge,
@@ -363,7 +366,7 @@ struct MetricsHandler {
         ) { family in
             for one in chain where one.kind != .root {
                 let isOverdue = CertificateLifetime(of: one).isRenewalOverdue(at: now)
-                family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
+                family.addSample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
             }
         }
         text.addSingleSample(

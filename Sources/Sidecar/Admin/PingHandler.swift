@@ -19,8 +19,8 @@ final class PingHandler {
 
     /// Handles `POST /ping`. The body names the target workload as `namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Self.name(in: body, answer) else { return }
-        guard driver.stage == .ready, let view = driver.core.view(of: name, at: Now.current()) else {
+        guard let name = Self.parseWorkloadName(in: body, answer) else { return }
+        guard driver.stage == .ready, let view = driver.core.peerView(of: name, at: Now.current()) else {
             return answer(.text(409, "\(driver.workload) cannot ping \(name): same workload, or not ready"))
         }
         guard view.isCalled || view.session != nil else {
@@ -33,8 +33,8 @@ final class PingHandler {
 
     /// Handles `POST /ping/large`. The body is the `namespace/name` of a workload with which this sidecar has a session.
     func pingLarge(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Self.name(in: body, answer) else { return }
-        guard let id = driver.core.view(of: name, at: Now.current())?.session?.link,
+        guard let name = Self.parseWorkloadName(in: body, answer) else { return }
+        guard let id = driver.core.peerView(of: name, at: Now.current())?.session?.link,
             let link = driver.sessions.links[id]
         else {
             return answer(.text(409, "\(driver.workload) has no session with \(name)"))
@@ -43,7 +43,9 @@ final class PingHandler {
     }
 
     /// Parses a workload name, or responds with status 400 and returns nil.
-    private static func name(in body: [UInt8], _ answer: (AdminResponse) -> Void) -> WorkloadName? {
+    private static func parseWorkloadName(in body: [UInt8], _ answer: (AdminResponse) -> Void)
+        -> WorkloadName?
+    {
         let text = String(decoding: body, as: UTF8.self)
         let parts = text.split(separator: "/").map(String.init)
         if parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) { return name }
@@ -56,27 +58,29 @@ final class PingHandler {
     private func awaitSession(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
-        let view = driver.core.view(of: name, at: Now.current())
+        let view = driver.core.peerView(of: name, at: Now.current())
         let isComplete =
             view?.session != nil
             && (view?.outbound != nil && view?.isSettled == true || view?.isCalled == false)
-        guard !isComplete, .now() < deadline, driver.stage == .ready else { return measure(name, answer) }
+        guard !isComplete, .now() < deadline, driver.stage == .ready else {
+            return measureRoundTrip(name, answer)
+        }
         let bound = NIOLoopBound((self, answer), eventLoop: driver.loop)
         driver.loop.scheduleTask(in: .milliseconds(2)) {
             bound.value.0.awaitSession(with: name, until: deadline, bound.value.1)
         }
     }
 
-    private func measure(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
-        let view = driver.core.view(of: name, at: Now.current())
+    private func measureRoundTrip(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
+        let view = driver.core.peerView(of: name, at: Now.current())
         guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
-            return answer(response(name, roundTrip: nil))
+            return answer(pingResponse(name, roundTrip: nil))
         }
         // Ping the other instances without waiting. Their round-trip times appear in later responses.
         for other in view?.instances ?? [] where other.link != id {
             driver.sessions.links[other.link]?.ping { _ in }
         }
-        ping(link, isLarge: false) { [unowned self] in answer(response(name, roundTrip: $0)) }
+        ping(link, isLarge: false) { [unowned self] in answer(pingResponse(name, roundTrip: $0)) }
     }
 
     /// Pings the peer on `link`. Calls `answered` exactly once, with the round-trip time, or with nil after a timeout.
@@ -94,8 +98,8 @@ final class PingHandler {
         driver.loop.scheduleTask(in: isLarge ? Self.pingTimeout : Self.pongTimeout) { bound.value(nil) }
     }
 
-    private func response(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
-        let view = driver.core.view(of: name, at: Now.current())
+    private func pingResponse(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
+        let view = driver.core.peerView(of: name, at: Now.current())
         let link = view?.session.flatMap { driver.sessions.links[$0.link] }
         return .json { json in
             json.member("from", driver.workload.description)
@@ -135,7 +139,7 @@ final class PingHandler {
     }
 
     private static func write(_ port: PeerView.Port, to writer: inout JSONWriter) {
-        writer.object {
+        writer.writeObject {
             $0.member("port", port.port.port)
             $0.member("protocol", port.port.protocol.description)
             $0.member("verdict", port.verdict.name)
@@ -146,7 +150,7 @@ final class PingHandler {
     /// Writes all of the callee's instances for `mesh ping`, including those that receive no connections.
     private func writeAllInstances(of view: PeerView, to json: inout JSONWriter) {
         json.member("instances", array: view.instances) { writer, known in
-            writer.object {
+            writer.writeObject {
                 StatusHandler.writeInstance(known, to: &$0)
                 if let roundTrip = driver.sessions.links[known.link]?.roundTrip {
                     $0.member("round_trip_us", roundTrip.nanoseconds / 1000)
@@ -154,7 +158,7 @@ final class PingHandler {
             }
         }
         json.member("unconnected", array: view.unconnected) { writer, known in
-            writer.object {
+            writer.writeObject {
                 $0.member("instance", known.instance.description)
                 $0.member("host", known.host)
                 $0.member("zone", known.zone?.name)

@@ -29,7 +29,7 @@ struct CutLatencies {
         histograms[reason]?.sum += seconds
     }
 
-    func write(to text: inout MetricsText) {
+    func write(to text: inout PrometheusTextWriter) {
         text.addFamily(
             "mesh_authz_cut_latency_seconds", .histogram,
             "Time from a flow losing its permission until the flow is cut."
@@ -41,14 +41,14 @@ struct CutLatencies {
                     total += count
                     buckets.append((bound, total))
                 }
-                family.histogram([("reason", reason.name)], buckets: buckets, sum: histogram.sum)
+                family.addHistogram([("reason", reason.name)], buckets: buckets, sum: histogram.sum)
             }
         }
     }
 }
 
 /// The flows that a policy change closed on this sidecar, which `mesh policy apply` reports.
-struct PolicyChange {
+struct PolicyChangeReport {
     let head: PolicyHead
     private(set) var flowCount = 0
     /// The IDs of the closed flows, up to a limit, so that a flow that both ends report is counted only once.
@@ -66,13 +66,13 @@ struct PolicyChange {
 
     /// Returns whether a flow that closed at `time` is attributed to this change. The window extends both ways, because a peer
     /// may receive the policy earlier or later.
-    func isCauseOfClose(endAt time: MonotonicTime) -> Bool {
-        max(time - adoptedAt, adoptedAt - time) <= PolicyChange.spread
+    func isCauseOfClose(at time: MonotonicTime) -> Bool {
+        max(time - adoptedAt, adoptedAt - time) <= PolicyChangeReport.spread
     }
 
     static let spread = MonotonicTime.Duration.seconds(2)
 
-    mutating func add(_ flow: FlowID?, after duration: MonotonicTime.Duration) {
+    mutating func addClosedFlow(_ flow: FlowID?, after duration: MonotonicTime.Duration) {
         flowCount += 1
         self.duration = max(self.duration, duration)
         if let flow, flows.count < Limits.policyChangeFlowsMaximum { flows.append(flow) }

@@ -13,11 +13,11 @@ import Workloads
 struct StatusHandler {
     let driver: Driver
 
-    func response() -> AdminResponse {
+    func statusResponse() -> AdminResponse {
         let status = driver.core.status
         let credential = driver.identity.credentials?.current
         return .json { json in
-            writeSelf(to: &json, credential)
+            writeSidecarInfo(to: &json, credential)
             json.member("certificate") { writeCertificate(to: &$0, credential) }
             json.member("policy_head") { head in status.policy?.head.write(to: &head) }
             json.member("policy") { writePolicy(status.policy, to: &$0) }
@@ -33,10 +33,10 @@ struct StatusHandler {
             json.member("enforces_request_rules", true)
             json.member("knows_origins", true)
             json.member("peers", array: status.peers) { writer, peer in
-                writer.object { self.write(peer, to: &$0) }
+                writer.writeObject { self.write(peer, to: &$0) }
             }
             json.member("calls", array: status.calls) { writer, call in
-                writer.object { Self.write(call, to: &$0) }
+                writer.writeObject { Self.write(call, to: &$0) }
             }
             json.member("egress", strings: driver.core.configuration.egress.map(\.spelling))
             json.member("flows_open", status.flowCount)
@@ -51,7 +51,7 @@ struct StatusHandler {
             driver.ports.writeStatus(to: &json)
             writeChannelPeers(to: &json)
             json.member("refusals", array: driver.core.refusals.sorted) { writer, refusal in
-                writer.object {
+                writer.writeObject {
                     $0.member("tried", refusal.record.attempt?.name)
                     $0.member("rule", refusal.record.rule)
                     $0.member("count", refusal.count)
@@ -61,7 +61,7 @@ struct StatusHandler {
         }
     }
 
-    private func writeSelf(to json: inout JSONWriter, _ credential: Credential?) {
+    private func writeSidecarInfo(to json: inout JSONWriter, _ credential: Credential?) {
         let uptime = MonotonicTime.current() - driver.startedAt.monotonic
         json.member("identity", credential?.certificate.identity?.description)
         json.member("workload", driver.workload.description)
@@ -71,7 +71,7 @@ struct StatusHandler {
         json.member("datapath", driver.isBeside ? "beside" : driver.network?.datapath.rawValue)
         if driver.isBeside {
             json.member("unprotected", strings: StandaloneSidecarMode.unprotected)
-            if let ports = driver.program.exposedPorts() {
+            if let ports = driver.program.unprotectedPorts() {
                 json.member("exposed_ports", strings: ports.map(\.description))
             }
         }
@@ -110,12 +110,12 @@ struct StatusHandler {
         if let roundTrip = link?.roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
     }
 
-    private static func write(_ call: MeshStatus.Call, to json: inout JSONWriter) {
+    private static func write(_ call: MeshStatus.CalleeStatus, to json: inout JSONWriter) {
         json.member("target", call.target.description)
         json.member("address", call.address.description)
         json.member("state", call.state)
         json.member("verdicts", array: call.verdicts) { writer, verdict in
-            writer.object {
+            writer.writeObject {
                 $0.member("port", verdict.port.port)
                 $0.member("protocol", verdict.port.protocol.description)
                 $0.member("verdict", verdict.verdict.name)
@@ -123,7 +123,7 @@ struct StatusHandler {
             }
         }
         json.member("instances", array: call.instances) { writer, known in
-            writer.object { Self.writeInstance(known, to: &$0) }
+            writer.writeObject { Self.writeInstance(known, to: &$0) }
         }
     }
 
@@ -155,7 +155,7 @@ struct StatusHandler {
         let heard = driver.channels.publishers.values.sorted { $0.peer < $1.peer }
         let published = driver.channels.subscribers.values.sorted { $0.peer < $1.peer }
         json.member("publishes_to", array: published) { writer, stream in
-            writer.object {
+            writer.writeObject {
                 $0.member("workload", stream.peer.description)
                 $0.member("messages", stream.sender.sent)
                 $0.member("missed", stream.sender.missed)
@@ -164,7 +164,7 @@ struct StatusHandler {
             }
         }
         json.member("hears", array: heard) { writer, stream in
-            writer.object {
+            writer.writeObject {
                 $0.member("workload", stream.peer.description)
                 $0.member("messages", stream.receiver.received)
                 $0.member("missed", stream.receiver.missed)
@@ -187,7 +187,7 @@ struct StatusHandler {
     }
 }
 
-extension Verdicts.Verdict {
+extension PortVerdicts.Verdict {
     var name: String {
         switch self {
         case .deny: "deny"

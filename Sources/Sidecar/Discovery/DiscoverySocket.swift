@@ -10,7 +10,7 @@ import Workloads
 final class DiscoverySocket: SocketHandler {
     let descriptor: Int32
     var lastUse = MonotonicTime.current()
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     /// Called with each received datagram and its sender. The sender is nil for a packet socket.
     private let received: ([UInt8], Endpoint?) -> Void
     private var isOpen = true
@@ -23,14 +23,15 @@ final class DiscoverySocket: SocketHandler {
     ///   - descriptor: a non-blocking socket, which this object takes ownership of.
     ///   - prepare: configures the socket; returns false with errno set on failure.
     init(
-        _ descriptor: Int32, events: SocketEvents, prepare: (Int32) -> Bool,
+        _ descriptor: Int32, events: SocketEventDispatcher, prepare: (Int32) -> Bool,
         received: @escaping ([UInt8], Endpoint?) -> Void
     ) throws(SystemError) {
         self.descriptor = descriptor
         self.events = events
         self.received = received
         guard descriptor >= 0 else { throw SystemError("socket for discovery") }
-        guard prepare(descriptor), events.watchLevelTriggered(SocketEvents.input, of: descriptor, for: self)
+        guard prepare(descriptor),
+            events.watchLevelTriggered(SocketEventDispatcher.input, of: descriptor, for: self)
         else {
             let failure = SystemError("socket for discovery")
             close()

@@ -32,7 +32,7 @@ final class CredentialRenewer {
     /// because a recovering issuer would respond to every queued request.
     ///
     /// - Parameter joins: whether to run alongside other instances with the same name, even if their configuration differs.
-    func requestCredential(joins: Bool = false) {
+    func requestCredential(allowsSharedName joins: Bool = false) {
         guard !isRequestInFlight else { return }
         isRequestInFlight = true
         if driver.stage == .ready, !driver.node.isConnected { driver.launcher.send(.needsNode) }
@@ -46,7 +46,7 @@ final class CredentialRenewer {
             isRequestInFlight = false
             switch result {
             case .success(let issued):
-                adopt(
+                installCredential(
                     Credential(
                         certificate: issued.chain.leaf, chain: [issued.chain.issuer],
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
@@ -54,7 +54,7 @@ final class CredentialRenewer {
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
                 // Retry with `joins`, so that an instance that already had a certificate keeps its name even if other instances
                 // have started since.
-                requestCredential(joins: true)
+                requestCredential(allowsSharedName: true)
             case .failure(let failure): handleFailure("\(failure)")
             }
         }
@@ -80,7 +80,7 @@ final class CredentialRenewer {
 
     /// Validates and installs a credential, or holds it until the network is ready. If it is invalid, the current credential
     /// stays in use.
-    private func adopt(_ credential: Credential) {
+    private func installCredential(_ credential: Credential) {
         if let problem = validationError(of: credential) {
             return handleFailure(
                 "cannot use the certificate from this host's issuer: \(problem); see mesh trust show")
@@ -91,12 +91,12 @@ final class CredentialRenewer {
         }
         if let credentials {
             credentials.renew(credential, at: Now.current().wall)
-            for link in driver.sessions.links.values { link.renew(credential) }
+            for link in driver.sessions.links.values { link.renewCredential(credential) }
             driver.counters.renewals += 1
         } else {
             credentials = CredentialSource(credential)
         }
-        acceptPeers()
+        startAcceptingPeers()
         driver.recorder.writer.updateCredential(credential)
         if driver.core.configuration.records == .required { driver.recorder.writer.openEagerly() }
         driver.submit(.credential(credential))
@@ -104,13 +104,15 @@ final class CredentialRenewer {
         driver.becomeReadyIfPossible()
     }
 
-    private func acceptPeers() {
+    private func startAcceptingPeers() {
         guard let credentials else { return }
-        do { try driver.sessions.acceptPeers(using: credentials) } catch { driver.fail("\(error)") }
+        do { try driver.sessions.acceptPeers(using: credentials) } catch {
+            driver.logErrorAndFailStartup("\(error)")
+        }
     }
 
     private func handleFailure(_ why: String) {
-        if driver.stage == .starting { return driver.fail(why) }
+        if driver.stage == .starting { return driver.logErrorAndFailStartup(why) }
         driver.counters.renewalFailures += 1
         driver.submit(.renewalFailed(why))
     }
@@ -133,7 +135,9 @@ final class CredentialRenewer {
         } catch { return "\(error)" }
     }
 
-    func adoptPendingCredential() { if let credential = pendingCredential.take() { adopt(credential) } }
+    func installPendingCredential() {
+        if let credential = pendingCredential.take() { installCredential(credential) }
+    }
 
     func reportDraining(then done: @escaping () -> Void) {
         let key = SigningKeyPair(seed: .random())

@@ -10,10 +10,10 @@ import Transport
 import Workloads
 
 /// Owns the UDP listeners, and creates and expires UDP associations in both directions.
-final class DatagramRouter: DatagramOwner {
+final class DatagramRouter: UDPAssociationOwner {
     private let driver: Driver
     private var listeners: [Endpoint: DatagramListener] = [:]
-    private lazy var callerPorts = CallerPorts { [unowned self] in listeners[$0] != nil }
+    private lazy var callerPorts = UDPSourcePortTable { [unowned self] in listeners[$0] != nil }
     /// The flows that are UDP associations.
     private var associations: Set<FlowHandle> = []
     private var isSweepScheduled = false
@@ -24,7 +24,7 @@ final class DatagramRouter: DatagramOwner {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    private func makeStackListener(at endpoint: Endpoint) -> DatagramListener {
+    private func makeUserSpaceListener(at endpoint: Endpoint) -> DatagramListener {
         DatagramListener(
             endpoint, owner: self,
             answers: { [unowned self] in
@@ -41,14 +41,14 @@ final class DatagramRouter: DatagramOwner {
             return association.forwardReply(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
         if let listener { return listener.handleDatagram(ByteBuffer(bytes: datagram), from: source) }
-        holdUnserved(ByteBuffer(bytes: datagram), from: source, to: destination)
+        holdUntilListenerExists(ByteBuffer(bytes: datagram), from: source, to: destination)
     }
 
-    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
+    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
         let dial = RefusedConnection(source: source, destination: destination, .udp)
         // Copy the datagram, so that the much larger read buffer can be released.
         let datagram = ByteBuffer(bytes: bytes.readableBytesView)
-        driver.dials.hold(dial) { [unowned self] in
+        driver.dials.holdConnectAttempt(dial) { [unowned self] in
             if let listener = stackListeners[destination] ?? listeners[destination], listener.isServed {
                 return listener.handleDatagram(datagram, from: source)
             }
@@ -57,15 +57,17 @@ final class DatagramRouter: DatagramOwner {
         }
     }
 
-    func openStackListener(at endpoint: Endpoint) {
-        let listener = stackListeners[endpoint] ?? makeStackListener(at: endpoint)
+    func openUserSpaceListener(at endpoint: Endpoint) {
+        let listener = stackListeners[endpoint] ?? makeUserSpaceListener(at: endpoint)
         listener.isServed = true
         stackListeners[endpoint] = listener
     }
 
-    func closeStackListener(at endpoint: Endpoint) { stackListeners.removeValue(forKey: endpoint)?.close() }
+    func closeUserSpaceListener(at endpoint: Endpoint) {
+        stackListeners.removeValue(forKey: endpoint)?.close()
+    }
 
-    func withdrawListener(at endpoint: Endpoint) { listeners[endpoint]?.withdraw() }
+    func withdrawListener(at endpoint: Endpoint) { listeners[endpoint]?.closeAfterOpenAssociations() }
 
     // MARK: Outbound
 
@@ -80,10 +82,10 @@ final class DatagramRouter: DatagramOwner {
         listeners[endpoint] = listener
     }
 
-    func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? {
+    func replyListener(at endpoint: Endpoint) -> DatagramListener? {
         if let known = stackListeners[endpoint] ?? listeners[endpoint] { return known }
         if driver.network?.datapath == .slirp {
-            let listener = makeStackListener(at: endpoint)
+            let listener = makeUserSpaceListener(at: endpoint)
             listener.isServed = false
             stackListeners[endpoint] = listener
             return listener
@@ -105,39 +107,40 @@ final class DatagramRouter: DatagramOwner {
         listener.close()
     }
 
-    func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
         guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum,
-            hasRoomForAssociation()
+            makeRoomForAssociation()
         else {
             driver.counters.refusedConnections += 1
             return nil
         }
-        let made = make(driver.router.nextHandle())
+        let made = make(driver.router.nextFlowHandle())
         driver.router.insert(made, as: made.handle)
         associations.insert(made.handle)
-        scheduleSweep()
+        scheduleIdleSweep()
         return made
     }
 
-    func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
+    func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
+    {
         driver.submit(.workloadDialled(association.handle, source: source, destination: destination, .udp))
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
         // With the `slirp` datapath, the workload's datagrams arrive through its TAP device, so the user-space stack sends the error.
         if driver.network?.datapath == .slirp {
-            driver.tap.stack?.refuse(datagramFrom: source, to: destination)
+            driver.tap.stack?.sendPortUnreachable(datagramFrom: source, to: destination)
             return
         }
-        guard let message = PortUnreachable(source: source, destination: destination) else { return }
+        guard let message = ICMPPortUnreachable(source: source, destination: destination) else { return }
         do {
-            message.send(on: try errorSocket(isIPv6: source.address.isV6))
+            message.send(on: try icmpSocket(isIPv6: source.address.isV6))
         } catch {
             driver.logger.warning("cannot send ICMP port unreachable: \(error)")
         }
     }
 
-    private func errorSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
+    private func icmpSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
         let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
         if let socket = errorSockets[kind] { return socket }
         let socket = try driver.sockets.takeSocket(kind)
@@ -147,18 +150,18 @@ final class DatagramRouter: DatagramOwner {
 
     // MARK: Inbound
 
-    func deliver(
+    func openInboundAssociation(
         _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadRoutes,
         _ permit: FlowPermit
     ) {
-        guard let link = driver.sessions.links[linkID], hasRoomForAssociation() else {
+        guard let link = driver.sessions.links[linkID], makeRoomForAssociation() else {
             return driver.submit(.deliveryFailed(id, .limit))
         }
-        let association = InboundAssociation(
+        let association = InboundUDPAssociation(
             id, routes: routes, events: driver.socketEvents, sockets: driver.sockets,
             callerPorts: callerPorts, owner: self)
         do {
-            guard try deliverThroughTAP(association, routes) || association.open() else {
+            guard try deliverThroughTAP(association, routes) || association.openNextRoute() else {
                 return driver.submit(.deliveryFailed(id, .unreachable))
             }
         } catch {
@@ -167,25 +170,25 @@ final class DatagramRouter: DatagramOwner {
         }
         driver.router.insert(association, as: id)
         associations.insert(id)
-        scheduleSweep()
+        scheduleIdleSweep()
         driver.submit(.delivered(id))
-        association.join(link, stream)
-        link.attach(stream, permit: permit, end: association)
+        association.attachToStream(link, stream)
+        link.attachStream(stream, permit: permit, handler: association)
     }
 
     /// Delivers the association's datagrams through the TAP device if a socket can't, and returns whether the TAP is used. With
     /// `slirp`, a socket in the workload's namespace can't send from an address that the program also connects to, or from a port
     /// that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
-    private func deliverThroughTAP(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
+    private func deliverThroughTAP(_ association: InboundUDPAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
-            driver.core.isCallee(at: caller.address)
+            driver.core.isCalleeAddress(caller.address)
                 || driver.program.acceptsDatagram(
                     from: caller, to: Endpoint(destination.address, caller.port)),
-            !callerPorts.isTaken(from: caller, to: destination),
+            !callerPorts.hasAssociation(from: caller, to: destination),
             driver.program.acceptsDatagram(from: caller, to: destination)
         else { return false }
-        association.open(from: caller, to: destination) { [weak stack] data, port in
+        association.openViaTAP(from: caller, to: destination) { [weak stack] data, port in
             stack?.startProcessNow()
             stack?.send(data, from: caller, to: Endpoint(destination.address, port))
         }
@@ -196,26 +199,28 @@ final class DatagramRouter: DatagramOwner {
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
 
-    func finish(_ socket: ClosingSocket, of flow: FlowHandle) { driver.router.finish(socket, of: flow) }
+    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) {
+        driver.router.deliverRemainingData(socket, of: flow)
+    }
 
     func removeAssociation(_ id: FlowHandle) { associations.remove(id) }
 
     /// Schedules a sweep of all UDP associations every few seconds, which avoids a timer for each.
-    private func scheduleSweep() {
+    private func scheduleIdleSweep() {
         guard !isSweepScheduled else { return }
         isSweepScheduled = true
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
-        driver.loop.scheduleTask(in: .seconds(5)) { bound.value.sweep() }
+        driver.loop.scheduleTask(in: .seconds(5)) { bound.value.sweepIdleAssociations() }
     }
 
-    private func sweep() {
+    private func sweepIdleAssociations() {
         isSweepScheduled = false
         let now = MonotonicTime.current()
-        for listener in listeners.values { listener.sweep(at: now) }
-        for listener in stackListeners.values { listener.sweep(at: now) }
-        driver.ports.sweepListeners(at: now)
+        for listener in listeners.values { listener.removeExpiredDenials(at: now) }
+        for listener in stackListeners.values { listener.removeExpiredDenials(at: now) }
+        driver.ports.expireIdleUDPClients(at: now)
         expireAssociations(idleFor: Limits.associationIdle, at: now)
-        if !associations.isEmpty { scheduleSweep() }
+        if !associations.isEmpty { scheduleIdleSweep() }
     }
 
     private func expireAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
@@ -229,7 +234,7 @@ final class DatagramRouter: DatagramOwner {
         }
     }
 
-    private func hasRoomForAssociation() -> Bool {
+    private func makeRoomForAssociation() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
         let evicted: [any UDPAssociation] = eviction.selectIdleAssociations(
             from: associations.compactMap { driver.router.flows[$0] as? any UDPAssociation }.map {

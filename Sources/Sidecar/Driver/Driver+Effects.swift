@@ -15,50 +15,54 @@ extension Driver {
         case .register(let announcements, let certificates, let tombstone):
             node.client.register(
                 announcements: announcements, certificates: certificates, tombstone: tombstone)
-        case .withdraw(let tombstone): node.client.withdraw(tombstone: tombstone)
+        case .withdraw(let tombstone): node.client.withdrawAnnouncements(tombstone: tombstone)
         case .subscribe(let topic): node.client.subscribe(topic)
         case .unsubscribe(let topic): node.client.unsubscribe(topic)
         case .renewCredential: identity.requestCredential()
         case .persistAddresses(let bytes): files.saveAddresses(bytes)
-        case .readPolicy(let bytes, let head): files.parse(policy: bytes, as: head)
+        case .readPolicy(let bytes, let head): files.parseInBackground(policy: bytes, as: head)
         case .persistPolicy(let bytes): files.save(policy: bytes)
         case .tellNode(let message): node.client.sendPolicyMessage(message)
         case .answer(let query, let answer): dns.reply(query, answer)
         case .lookUp(let host): dns.lookUp(host)
         case .listen(let address, let port): dials.listen(address, port)
-        case .unlisten(let address, let port): dials.unlisten(address, port)
+        case .unlisten(let address, let port): dials.stopListening(address, port)
         case .dial(let link, let target): sessions.dial(link, target)
-        case .askForCall(let link, let target): sessions.requestCallback(link, target)
-        case .callBack(let number, let endpoints): sessions.connect(to: endpoints, number, .calledBack)
+        case .askForCall(let link, let target): sessions.requestReverseConnection(link, target)
+        case .callBack(let number, let endpoints):
+            sessions.openReverseConnection(to: endpoints, number, .calledBack)
         case .closeLink(let link, let reason): sessions.closeLink(link, reason)
         case .send(let link, let frame): sessions.send(frame, on: link)
         case .openStream(let flow, let link, let open, let permit):
             router.openStream(flow, link, open, permit)
         case .offerStream(let flow, let link, let open, let permit):
             router.offerStream(flow, link, open, permit)
-        case .joinStream(let flow): router.joinStream(flow)
-        case .balancing(let effect): requireHTTP().balanced.perform(effect)
+        case .joinStream(let flow): router.attachOfferedFlow(flow)
+        case .balancing(let effect): getOrCreateHTTPService().balanced.perform(effect)
         case .deliver(let flow, let source, let localSource, let port, let permit):
-            router.deliver(flow, to: port, by: router.routes(to: port, from: source, or: localSource), permit)
+            router.connectInboundFlow(
+                flow, to: port,
+                via: router.workloadRoutes(to: port, from: source, fallbackSource: localSource), permit)
         case .deliverClient(let flow, let client, let port, let permit):
-            router.deliver(flow, to: port, by: router.routes(to: port, of: client), permit)
+            router.connectInboundFlow(
+                flow, to: port, via: router.workloadRoutes(to: port, forOutsideClient: client), permit)
         case .cut(let flow, let reason):
             router.cut(flow, reason)
-            cuts.observe(cut: reason)
+            cuts.recordCutLatency(reason: reason)
         case .allowEgress(let endpoint, let until): tap.allowEgress(endpoint, until)
         case .revokeEgress(let endpoint): tap.revokeEgress(endpoint)
         case .allowEgressRange(let range, let until): tap.allowEgress(range, until)
         case .revokeEgressRange(let range): tap.revokeEgress(range)
         case .openPortProxy(let rules): ports.apply(rules)
         case .findPorts: program.reportListeningPorts()
-        case .probe(let port): program.probe(port)
+        case .probe(let port): program.reportPortState(port)
         case .sayWhenSeen(let link): submit(.portsSeen(link))
-        case .releaseDial(let dial): dials.releaseDial(dial)
+        case .releaseDial(let dial): dials.releaseConnectAttempt(dial)
         case .replicaUp(let peer): replica.state?.send(.replicaUp(peer))
         case .replicaDown(let peer): replica.state?.send(.replicaDown(peer))
         case .replicated(let message, let peer): replica.state?.send(.received(message, from: peer))
         case .record(let record):
-            cuts.observe(record)
+            cuts.recordFlowClose(record)
             if drainer.isDraining { drainer.recordLoss(record) }
             recorder.append(record)
             // Report the refusal before the workload sees it, because the workload may exit immediately.

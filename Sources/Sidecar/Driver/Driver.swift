@@ -55,15 +55,15 @@ final class Driver {
     /// Supplies sockets from the workload's namespaces. Set before `start()`.
     var sockets: NamespaceThread!
     /// Polls the workload's sockets on this event loop. Set before `start()`.
-    var socketEvents: SocketEvents!
+    var socketEvents: SocketEventDispatcher!
     /// The mDNS and SSDP relay, or nil unless `lan: discover` is configured.
-    private var discovery: DiscoveryRelay?
+    private var discovery: MulticastDiscoveryRelay?
     /// The HTTP proxy service, or nil unless the workload serves an HTTP port or has called one.
-    private(set) var http: HTTPService?
+    private(set) var http: HTTPProcessController?
     let launcher: LauncherLink
     let recorder: FlowRecorder
-    let cuts = CutTracker()
-    private(set) lazy var channels = ChannelHub(self)
+    let cuts = CutLatencyTracker()
+    private(set) lazy var channels = PubSubRouter(self)
     private(set) lazy var node = NodeLink(self)
     private(set) lazy var identity = CredentialRenewer(self)
     private(set) lazy var sessions = PeerSessions(self)
@@ -71,24 +71,24 @@ final class Driver {
     private(set) lazy var datagrams = DatagramRouter(self)
     private(set) lazy var tap = TAPNetwork(self)
     private(set) lazy var dns = WorkloadDNS(self)
-    private(set) lazy var dials = DialInterceptor(self)
-    private lazy var calleeWait = CalleeWait(self)
-    private(set) lazy var program = ProgramSockets(self)
+    private(set) lazy var dials = OutboundConnectInterceptor(self)
+    private lazy var calleeWait = CalleeDiscoveryWait(self)
+    private(set) lazy var program = ProgramSocketInspector(self)
     private(set) lazy var ports = PortPublisher(self)
-    private(set) lazy var replica = LocalReplica(self)
-    private(set) lazy var drainer = Drainer(self)
-    private(set) lazy var files = RecoveryFiles(self)
+    private(set) lazy var replica = LocalStateReplica(self)
+    private(set) lazy var drainer = ShutdownDrainer(self)
+    private(set) lazy var files = SidecarRecoveryFiles(self)
     private(set) lazy var admin = AdminServer(self)
 
     // MARK: Life cycle
 
-    private(set) var stage = Stage.starting
+    private(set) var stage = LifecycleStage.starting
     private(set) var network: SidecarNetworkSetup?
     private var isOrphan = false
     private lazy var idleMemory = IdleMemoryReleaser(eventLoop: loop)
     var counters = SidecarCounters()
 
-    enum Stage { case starting, ready, stopping }
+    enum LifecycleStage { case starting, ready, stopping }
 
     /// Whether this sidecar is shutting down, because its program exited or it is being replaced.
     var isShuttingDown: Bool { drainer.isDraining || stage == .stopping }
@@ -113,7 +113,7 @@ final class Driver {
                 ? FileBytes.read(
                     directory + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
                 : nil,
-            gate: DecisionGate(clock: { MonotonicTime.current() }), now: startedAt)
+            gate: DecisionEpochCounter(clock: { MonotonicTime.current() }), now: startedAt)
         core.ranges = LaunchAddressRanges(
             file: FileBytes.read(
                 directory + "/" + LaunchAddressRanges.fileName, limit: Limits.smallFileBytesMaximum)
@@ -148,7 +148,7 @@ final class Driver {
         inputs.removeAll(keepingCapacity: inputs.capacity <= 64)
         isHandling = false
         armTimer()
-        calleeWait.recheck()
+        calleeWait.recheckReadiness()
     }
 
     private func handle(_ input: SidecarCore.Input) {
@@ -163,7 +163,7 @@ final class Driver {
         // The latency of closing revoked flows is measured from when the deadline was due, or from now for other inputs.
         var since = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
-        cuts.startInput(at: since, isReset: isReset)
+        cuts.beginEvent(at: since, isPeerReset: isReset)
         var effects: [SidecarCore.Effect] = []
         swap(&effects, &self.effects)
         if mayChangePolicy(input) {
@@ -174,7 +174,7 @@ final class Driver {
             core.handle(input, at: now, effects: &effects)
         }
         for effect in effects { perform(effect) }
-        http?.ports?.updateGrants()
+        http?.ports?.sendChangedRequestGrants()
         effects.removeAll(keepingCapacity: effects.capacity <= 64)
         swap(&effects, &self.effects)
         opening = nil
@@ -198,10 +198,10 @@ final class Driver {
         let duration = deadline - MonotonicTime.current()
         let delay = TimeAmount.nanoseconds(Int64(clamping: duration.nanoseconds))
         let bound = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleTask(in: delay) { bound.value.timerFired() }
+        timer = loop.scheduleTask(in: delay) { bound.value.handleTimerFired() }
     }
 
-    private func timerFired() {
+    private func handleTimerFired() {
         timer = nil
         timerDeadline = nil
         submit(.deadline)
@@ -215,10 +215,10 @@ final class Driver {
 
     /// Starts everything that doesn't need the namespaces, which the launcher builds meanwhile.
     func start() {
-        recorder.watchPressure { [self] in submit(.recordsPressed($0)) }
-        recorder.configureSpans(for: core.configuration)
+        recorder.setBackpressureHandler { [self] in submit(.recordsPressed($0)) }
+        recorder.configureSpanExporter(for: core.configuration)
         do {
-            try replica.acquireSlot()
+            try replica.acquireDataDirectory()
             // Request the certificate early, so that the issuer works in parallel with the rest of the
             // startup.
             identity.requestCredential()
@@ -226,17 +226,17 @@ final class Driver {
             Confinement.restrictEventLoopThread()
             try sessions.startListening()
         } catch {
-            return fail("\(error)")
+            return logErrorAndFailStartup("\(error)")
         }
-        if !core.configuration.httpPorts.isEmpty { requireHTTP().start() }
+        if !core.configuration.httpPorts.isEmpty { getOrCreateHTTPService().startProcess() }
         files.restorePolicy()
         sessions.reportEndpoints()
         node.client.start()
-        if isBeside { program.awaitBesideProgram() }
+        if isBeside { program.startBesideModeTimeout() }
     }
 
-    func requireHTTP() -> HTTPService {
-        let service: HTTPService = http ?? HTTPService(self)
+    func getOrCreateHTTPService() -> HTTPProcessController {
+        let service: HTTPProcessController = http ?? HTTPProcessController(self)
         http = service
         return service
     }
@@ -248,11 +248,11 @@ final class Driver {
         case .message(.published, let socket): ports.addLauncherSocket(socket)
         case .message(.speaks(let version), _):
             launcher.setProtocolLevel(version)
-            ports.substitutes.adopt(launcherLevel: version)
-            setBalancer(http?.processID == nil ? .stopped : .running)
+            ports.substitutes.setLauncherProtocolLevel(version)
+            reportBalancerState(http?.processID == nil ? .stopped : .running)
             if version >= LaunchProtocolLevel.keeping { dials.meshListeners.enableLauncherRetention() }
-        case .message(.kept(let name), let socket): dials.meshListeners.adoptInherited(name, socket)
-        case .message(.dials, _): dials.enableKernelHolding()
+        case .message(.kept(let name), let socket): dials.meshListeners.adoptInheritedSocket(name, socket)
+        case .message(.dials, _): dials.enableKernelQueueing()
         case .message(.leave, _): drainer.prepareToStop()
         case .message(.port(let line, let failure), let socket):
             ports.handlePortResponse(line, socket, failure: failure)
@@ -260,40 +260,40 @@ final class Driver {
         case .message(.workload(let process), _):
             program.handleStart(of: process)
             ports.portProxy?.setStartupDeadline(timeout: MonotonicTime.current() + Limits.startTimeout)
-        case .message(.finish, _): drainer.start()
+        case .message(.finish, _): drainer.startDraining()
         case .launcherEnded:
             isOrphan = stage != .stopping
-            drainer.start()
-            drainer.interrupt()
-        case .message(.stopDraining, _): drainer.interrupt()
-        case .message(.rewriteFiles, _): rewriteFiles()
+            drainer.startDraining()
+            drainer.abortDrain()
+        case .message(.stopDraining, _): drainer.abortDrain()
+        case .message(.rewriteFiles, _): rewriteInstanceFiles()
         case .clockStepped: submit(.clockStepped)
         case .seesRefusedDials: submit(.seesRefusedDials)
-        case .dialsRefused(let batch): dials.handleRefusedDials(batch)
-        case .dialsHeld(let batch): dials.handleQueuedDials(batch)
-        case .packetsHeld(let packets): dials.filter(packets)
-        case .failed(let why): fail(why)
+        case .dialsRefused(let batch): dials.handleRefusedConnectAttempts(batch)
+        case .dialsHeld(let batch): dials.handleQueuedConnectAttempts(batch)
+        case .packetsHeld(let packets): dials.filterQueuedPackets(packets)
+        case .failed(let why): logErrorAndFailStartup(why)
         }
     }
 
     private func attachNetwork(_ network: SidecarNetworkSetup, tap device: Int32?) {
         self.network = network
-        tap.attach(device)
+        tap.attachTAPDevice(device)
         http?.ports?.attachNetwork(network)
         do {
             for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
                 try dns.server.open(dials.meshListeners, at: range.nameService)
             }
         } catch {
-            return fail("cannot start the DNS server: \(error)")
+            return logErrorAndFailStartup("cannot start the DNS server: \(error)")
         }
         // A failure isn't fatal, because a running program may already have bound the loopback DNS address.
         do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }
         if network.hasIPv6 { submit(.hasIPv6) }
-        program.probeServedPorts()
-        identity.adoptPendingCredential()
+        program.reportServedPortStates()
+        identity.installPendingCredential()
     }
 
     /// Reports readiness to the launcher once the network and certificate are in place, the state store has loaded, the HTTP
@@ -301,15 +301,15 @@ final class Driver {
     func becomeReadyIfPossible() {
         guard stage == .starting, network != nil || isGateway, identity.credentials != nil,
             !replica.isLoading, http?.ports == nil || http?.processID != nil,
-            !calleeWait.waitIfNeeded()
+            !calleeWait.shouldDelayStart()
         else { return }
-        do throws(SystemError) { try MetricsPort.open(driver: self) } catch {
-            return fail("cannot listen on --metrics-port: \(error); choose another port")
+        do throws(SystemError) { try MetricsPortServer.open(driver: self) } catch {
+            return logErrorAndFailStartup("cannot listen on --metrics-port: \(error); choose another port")
         }
         stage = .ready
         idleMemory.recordActivity()
         tap.startStack()
-        startDiscovery()
+        startMulticastRelay()
         // A gateway opens its admin socket before reporting ready, because `mesh forward` queries it immediately. Other sidecars
         // open it afterwards, so that the program starts sooner.
         if isGateway { admin.open() }
@@ -334,15 +334,15 @@ final class Driver {
         }
     }
 
-    private func startDiscovery() {
+    private func startMulticastRelay() {
         guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
-        do { discovery = try DiscoveryRelay(self, own: own) } catch {
+        do { discovery = try MulticastDiscoveryRelay(self, own: own) } catch {
             logger.error("lan: discover has no effect: \(error)")
         }
     }
 
     /// Repopulates a recreated instance directory. The socket for local peers isn't recreated, so they fall back to TCP.
-    private func rewriteFiles() {
+    private func rewriteInstanceFiles() {
         guard stage == .ready else { return }
         if !launch.logsToStandardError {
             let path: String = instanceDirectory + "/" + MeshPaths.sidecarLogName
@@ -363,7 +363,7 @@ final class Driver {
     // MARK: Shutdown
 
     /// Logs an error. During startup, also fails the launch and exits.
-    func fail(_ why: String) {
+    func logErrorAndFailStartup(_ why: String) {
         logger.error("\(why)")
         guard stage == .starting else { return }
         launcher.send(.failed(why))

@@ -11,7 +11,7 @@ import Transport
 import Workloads
 
 /// An inbound flow whose connection to the workload is still being established.
-private struct Delivery {
+private struct PendingInboundFlow {
     var connector: WorkloadConnector
     var link: LinkID
     var stream: StreamID
@@ -20,7 +20,7 @@ private struct Delivery {
     var lendsSocket: Bool
 }
 
-private struct Offer {
+private struct PendingFlowOffer {
     var link: PeerLink
     var stream: StreamID
     var permit: FlowPermit
@@ -41,9 +41,9 @@ final class FlowRouter: FlowOwner {
     private(set) var closingCount = 0
     /// Whether this sidecar currently lets peers on the same host pass it their connections' sockets.
     private(set) var isBorrowing = true
-    private var deliveries: [FlowHandle: Delivery] = [:]
+    private var deliveries: [FlowHandle: PendingInboundFlow] = [:]
     /// The flows that were offered to an instance of their callee and haven't been accepted yet.
-    private var offers: [FlowHandle: Offer] = [:]
+    private var offers: [FlowHandle: PendingFlowOffer] = [:]
     private var lastFlow: UInt64 = 0
     private var portsSeenUp: Set<ServicePort> = []
     private var isTrimScheduled = false
@@ -70,25 +70,27 @@ final class FlowRouter: FlowOwner {
         flows.values.count { !($0 is any UDPAssociation) } + deliveries.count + closingCount
     }
 
-    func nextHandle() -> FlowHandle {
+    func nextFlowHandle() -> FlowHandle {
         lastFlow += 1
         return FlowHandle(number: lastFlow)
     }
 
-    func stackConnectionClosed(_ id: StackConnectionID, isClean: Bool) {
-        stackFlows[id]?.handleStackClose(isClean: isClean)
+    func handleUserSpaceConnectionClose(_ id: StackConnectionID, isClean: Bool) {
+        stackFlows[id]?.handleUserSpaceStackClose(isClean: isClean)
     }
 
-    func handleStackExit() { for flow in stackFlows.values { flow.handleStackClose(isClean: false) } }
+    func handleUserSpaceStackExit() {
+        for flow in stackFlows.values { flow.handleUserSpaceStackClose(isClean: false) }
+    }
 
     func insert(_ flow: any WorkloadFlow, as id: FlowHandle) { flows[id] = flow }
 
-    func insertUpstream(_ flow: BridgedFlow) {
+    func insertUpstreamFlow(_ flow: HTTPProcessFlow) {
         flows[flow.handle] = flow
         upstreams.insert(flow.handle)
     }
 
-    func failPendingDeliveries() {
+    func failPendingInboundFlows() {
         for id in deliveries.keys.sorted() { driver.submit(.deliveryFailed(id, .workloadRefused)) }
     }
 
@@ -103,7 +105,7 @@ final class FlowRouter: FlowOwner {
             close(socket)
             return
         }
-        let flow = FlowSocket(socket, handle: nextHandle(), owner: self, events: driver.socketEvents)
+        let flow = FlowSocket(socket, handle: nextFlowHandle(), owner: self, events: driver.socketEvents)
         flow.stack = stack
         if let stack { stackFlows[stack.id] = flow }
         flows[flow.handle] = flow
@@ -111,13 +113,15 @@ final class FlowRouter: FlowOwner {
         flow.startWatching()
     }
 
-    func openStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
-        if open.port.isChannelPort { return driver.channels.open(id, on: linkID, open, permit) }
+    func openStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit) {
+        if open.port.isChannelPort {
+            return driver.channels.openSubscriberStream(id, on: linkID, open, permit)
+        }
         guard let flow = flows[id] else { return }
         var open = open
         open.lendsSocket = canPassSocket(flow, over: driver.sessions.links[linkID])
         guard let link = driver.sessions.links[linkID],
-            let stream = link.openStream(open, permit: permit, end: flow)
+            let stream = link.openStream(open, permit: permit, handler: flow)
         else {
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
             cut(id, reason)
@@ -136,21 +140,23 @@ final class FlowRouter: FlowOwner {
         _ flow: any WorkloadFlow, _ link: PeerLink, _ stream: StreamID, _ permit: FlowPermit,
         lendsSocket: Bool
     ) {
-        if let http = driver.http, let upstream = flow as? BridgedFlow {
+        if let http = driver.http, let upstream = flow as? HTTPProcessFlow {
             http.send(.opened(upstream.processStream.number, link.id))
         }
-        guard lendsSocket, let own = flow as? FlowSocket else { return flow.join(link, stream) }
-        let lent = LentFlow(own.release(), handle: flow.handle, owner: self)
+        guard lendsSocket, let own = flow as? FlowSocket else { return flow.attachToStream(link, stream) }
+        let lent = PassedSocketFlow(own.releaseSocket(), handle: flow.handle, owner: self)
         flows[flow.handle] = lent
         permit.meter = lent
-        lent.join(link, stream)
-        link.transferStream(stream, to: lent)
+        lent.attachToStream(link, stream)
+        link.replaceStreamHandler(of: stream, with: lent)
         link.passSocket(lent.socket, on: stream)
     }
 
     // MARK: Inbound
 
-    func deliver(_ id: FlowHandle, to port: ServicePort, by routes: WorkloadRoutes, _ permit: FlowPermit) {
+    func connectInboundFlow(
+        _ id: FlowHandle, to port: ServicePort, via routes: WorkloadRoutes, _ permit: FlowPermit
+    ) {
         guard let opening = driver.opening, opening.flow == id, !opening.lendsSocket || canAcceptPassedSocket
         else {
             return driver.submit(.deliveryFailed(id, .limit))
@@ -159,7 +165,7 @@ final class FlowRouter: FlowOwner {
             return driver.channels.acceptPublisher(id, on: opening.link, opening.stream, permit)
         }
         if port.protocol == .udp {
-            return driver.datagrams.deliver(id, opening.link, opening.stream, routes, permit)
+            return driver.datagrams.openInboundAssociation(id, opening.link, opening.stream, routes, permit)
         }
         let isHTTP: Bool = driver.http?.ports != nil && driver.core.configuration.isHTTP(port)
         let connector = WorkloadConnector(
@@ -175,7 +181,7 @@ final class FlowRouter: FlowOwner {
                 driver.submit(.deliveryFailed(id, reason))
             }
         }
-        deliveries[id] = Delivery(
+        deliveries[id] = PendingInboundFlow(
             connector: connector, link: opening.link, stream: opening.stream, permit: permit,
             lendsSocket: opening.lendsSocket)
         connector.start()
@@ -183,15 +189,15 @@ final class FlowRouter: FlowOwner {
 
     /// Tells peers when this sidecar stops or resumes accepting passed sockets. It stops at three quarters of the descriptor
     /// budget, to leave room for flows that need only one descriptor, and resumes below half.
-    private func updateBorrowing() {
+    private func updateSocketPassing() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
         isBorrowing.toggle()
         for link in driver.sessions.links.values { link.send(.borrows(isBorrowing)) }
     }
 
-    func routes(
-        to port: ServicePort, from source: Endpoint, or localSource: Endpoint
+    func workloadRoutes(
+        to port: ServicePort, from source: Endpoint, fallbackSource localSource: Endpoint
     ) -> WorkloadRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside { return WorkloadRoutes(beside: place.port, from: localSource.address) }
@@ -203,13 +209,13 @@ final class FlowRouter: FlowOwner {
 
     /// Returns the ways to connect a gateway's client to the program. The program sees that client as it would see a client of
     /// its own published ports.
-    func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
+    func workloadRoutes(to port: ServicePort, forOutsideClient client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside {
             return WorkloadRoutes(
                 beside: place.port, from: driver.ports.substitutes.address(for: client.address))
         }
-        let ways = ClientSources(
+        let ways = OutsideClientRouteBuilder(
             isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
             ownV6: place.address.flatMap(driver.core.ipv6Equivalent), substitutes: driver.ports.substitutes)
         var routes = WorkloadRoutes(
@@ -223,45 +229,50 @@ final class FlowRouter: FlowOwner {
     }
 
     /// Attaches a connection that the workload has accepted to its stream.
-    private func attachAcceptedSocket(_ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedPorts?) {
+    private func attachAcceptedSocket(
+        _ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedHTTPPorts?
+    ) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
         guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
         if let ports { return attachThroughHTTP(socket, id, delivery, link, by: ports) }
-        if delivery.lendsSocket { return splice(socket, id, delivery, link) }
+        if delivery.lendsSocket { return attachSplicedFlow(socket, id, delivery, link) }
         let flow = FlowSocket(socket, handle: id, owner: self, events: driver.socketEvents, isOutbound: false)
         attach(flow, delivery, link)
         flow.startWatching()
     }
 
-    private func attach(_ flow: any WorkloadFlow, _ delivery: Delivery, _ link: PeerLink) {
+    private func attach(_ flow: any WorkloadFlow, _ delivery: PendingInboundFlow, _ link: PeerLink) {
         flows[flow.handle] = flow
         driver.submit(.delivered(flow.handle))
         // The stream's buffered bytes are delivered during `attach`.
-        flow.join(link, delivery.stream)
-        link.attach(delivery.stream, permit: delivery.permit, end: flow)
+        flow.attachToStream(link, delivery.stream)
+        link.attachStream(delivery.stream, permit: delivery.permit, handler: flow)
     }
 
     /// Attaches an accepted connection to its stream through the HTTP process, for a flow to an HTTP port.
     private func attachThroughHTTP(
-        _ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink, by ports: InspectedPorts
+        _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink,
+        by ports: InspectedHTTPPorts
     ) {
         if delivery.lendsSocket {
-            if let inspected = ports.socket(inPlaceOf: socket, of: id) {
-                return splice(inspected, id, delivery, link)
+            if let inspected = ports.makeInspectedSocket(programSocket: socket, for: id) {
+                return attachSplicedFlow(inspected, id, delivery, link)
             }
-        } else if let flow = ports.bridge(socket, of: id) {
+        } else if let flow = ports.makeInspectedFlow(programSocket: socket, for: id) {
             return attach(flow, delivery, link)
         }
         driver.submit(.deliveryFailed(id, .limit))
     }
 
     /// Attaches an accepted connection to its stream, for a flow whose socket the peer's sidecar has passed or is about to pass.
-    private func splice(_ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink) {
+    private func attachSplicedFlow(
+        _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink
+    ) {
         let flow = SplicedFlow(
             socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
         flows[id] = flow
         borrowedCount += 1
-        updateBorrowing()
+        updateSocketPassing()
         attach(flow, delivery, link)
     }
 
@@ -273,10 +284,10 @@ final class FlowRouter: FlowOwner {
         if !reason.allowsDelivery { driver.http?.ports?.sockets.abort(.flow(id.number)) }
         driver.http?.balanced.detach(id, reason)
         remove(id)?.cut(reason)
-        driver.channels.cut(id)
+        driver.channels.closeStream(id)
         driver.datagrams.removeAssociation(id)
         driver.ports.removeClient(id, reason)
-        scheduleTrim()
+        scheduleHeapTrim()
     }
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
@@ -288,15 +299,15 @@ final class FlowRouter: FlowOwner {
         if driver.http?.balanced.detach(flow.handle, reason) != true {
             driver.submit(.flowEnded(flow.handle, reason))
         }
-        scheduleTrim()
+        scheduleHeapTrim()
     }
 
-    func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
+    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) {
         // A load-balanced connection needs no permit check, because the flows to the callee's instances have already checked its data.
         if driver.http?.balanced.contains(flow) == true { return socket.start() }
         guard let subject = driver.core.authorizationContext(of: flow) else { return socket.abort() }
         closingCount += 1
-        socket.isAllowed = { [unowned self] in driver.core.allows(subject, at: Now.current()) }
+        socket.isAllowed = { [unowned self] in driver.core.isFlowStillAllowed(subject, at: Now.current()) }
         socket.completion = { [unowned self] lostBytes in
             closingCount -= 1
             guard lostBytes > 0 else { return }
@@ -311,19 +322,19 @@ final class FlowRouter: FlowOwner {
         if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
         if !upstreams.isEmpty { upstreams.remove(id) }
         if flow is SplicedFlow { borrowedCount -= 1 }
-        if !isBorrowing { updateBorrowing() }
+        if !isBorrowing { updateSocketPassing() }
         return flow
     }
 
     /// Returns unused buffers to the kernel after a second. The delay lets ongoing traffic reuse them.
-    private func scheduleTrim() {
+    private func scheduleHeapTrim() {
         guard !isTrimScheduled else { return }
         isTrimScheduled = true
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         driver.loop.scheduleTask(in: .seconds(1)) {
             bound.value.isTrimScheduled = false
             bound.value.driver.socketEvents.freeBuffers()
-            bound.value.driver.http?.trim()
+            bound.value.driver.http?.releaseUnusedBuffers()
             mesh_trim_allocator()
         }
     }
@@ -331,35 +342,36 @@ final class FlowRouter: FlowOwner {
     // MARK: Offering a flow to one of several instances
 
     /// Opens a stream to offer a flow to a callee instance. The flow's data stays in its socket until the offer is accepted.
-    func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
+    func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit) {
         guard let flow = flows[id] else { return }
         var open = open
         open.lendsSocket = canPassSocket(flow, over: driver.sessions.links[linkID])
         guard let link = driver.sessions.links[linkID],
-            let stream = link.openStream(open, permit: permit, end: PlaceholderStreamEnd())
+            let stream = link.openStream(open, permit: permit, handler: NoOpStreamHandler())
         else {
             offers[id] = nil
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
             return driver.submit(.offerFailed(id, linkID, reason))
         }
-        offers[id] = Offer(link: link, stream: stream, permit: permit, lendsSocket: open.lendsSocket)
+        offers[id] = PendingFlowOffer(
+            link: link, stream: stream, permit: permit, lendsSocket: open.lendsSocket)
         driver.submit(.streamOpened(id, stream))
     }
 
     /// Attaches an offered flow to the stream of the instance that accepted it.
-    func joinStream(_ id: FlowHandle) {
+    func attachOfferedFlow(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
-        offer.link.transferStream(offer.stream, to: flow)
+        offer.link.replaceStreamHandler(of: offer.stream, with: flow)
         attachToStream(flow, offer.link, offer.stream, offer.permit, lendsSocket: offer.lendsSocket)
     }
 }
 
 /// A stream handler that ignores all events, used while a flow is offered to a callee instance. The link reports the offer's
 /// outcome to the core.
-private final class PlaceholderStreamEnd: LocalStreamHandler {
+private final class NoOpStreamHandler: LocalStreamHandler {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
     func receiveEndOfStream() {}
     func receiveReset(_ reason: CloseReason) {}
-    func becameSendable() {}
+    func streamDidBecomeWritable() {}
 }

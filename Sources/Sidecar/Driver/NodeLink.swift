@@ -9,7 +9,7 @@ import Transport
 import Workloads
 
 /// The backoff state while the node is unreachable.
-private struct NodeRetry {
+private struct NodeRestartBackoff {
     var absence = NodeStartBackoff()
     var request: Scheduled<Void>?
 }
@@ -22,7 +22,7 @@ final class NodeLink {
     private var guestHost: String?
     /// When this guest lost its connection to a host, or nil while it is connected.
     private var hostLostAt: MonotonicTime?
-    private var retry = NodeRetry()
+    private var retry = NodeRestartBackoff()
     private(set) lazy var client = NodeClient(
         path: driver.paths.topicsSocket, instanceDirectory: driver.instanceDirectory,
         launcherProcessID: LauncherLink.processID, eventLoop: driver.loop
@@ -46,11 +46,12 @@ final class NodeLink {
         case .tombstone(let bytes): driver.submit(.tombstone(bytes))
         case .policy(let message): driver.submit(.nodePolicy(message))
         case .reachable(let endpoints, let relays, let zone):
-            driver.sessions.setReachable(at: endpoints, relays: relays, zone: zone)
+            driver.sessions.updateReachability(endpoints: endpoints, relays: relays, zone: zone)
         case .detours(let endpoints, let isOpen): driver.submit(.detours(endpoints, isOpen: isOpen))
         case .callRequested(let sealed, let issuer, let endpoints):
             driver.submit(.callRequested(sealed, issuerKeyID: issuer, endpoints: endpoints))
-        case .callWaits(let number, let endpoints): driver.sessions.connect(to: endpoints, number, .relayed)
+        case .callWaits(let number, let endpoints):
+            driver.sessions.openReverseConnection(to: endpoints, number, .relayed)
         case .trust(let sequence):
             if sequence > driver.identity.credentials?.current.bundle.sequence ?? .max {
                 driver.identity.requestCredential()
@@ -72,7 +73,7 @@ final class NodeLink {
     private func handleConnect() {
         isConnected = true
         retry.request?.cancel()
-        retry = NodeRetry()
+        retry = NodeRestartBackoff()
     }
 
     /// Marks the node as disconnected, and schedules a request for the launcher to start one. The request repeats with backoff
@@ -81,14 +82,14 @@ final class NodeLink {
         isConnected = false
         guard retry.request == nil, driver.stage != .stopping else { return }
         let pause = retry.absence.nextDelay(
-            isLaunching: driver.stage == .starting, chance: .random(in: 0...UInt64.max))
+            isLaunching: driver.stage == .starting, randomValue: .random(in: 0...UInt64.max))
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         retry.request = driver.loop.scheduleTask(in: .nanoseconds(Int64(pause.nanoseconds))) {
-            bound.value.requestNode()
+            bound.value.requestNodeStart()
         }
     }
 
-    private func requestNode() {
+    private func requestNodeStart() {
         retry.request = nil
         guard !isConnected, driver.stage != .stopping else { return }
         driver.launcher.send(.needsNode)

@@ -50,17 +50,18 @@ final class PeerListener {
     ) throws(SystemError) {
         var sockets: [(socket: Int32, endpoint: Endpoint)] = []
         if configuration.listen.isEmpty {
-            sockets.append(try PeerListener.bindToAll())
+            sockets.append(try PeerListener.listenOnAllAddresses())
         } else {
             for text in configuration.listen {
-                sockets.append(try Socket.listenTCP(at: PeerListener.parse(text, of: "listen")))
+                sockets.append(
+                    try Socket.listenTCP(at: PeerListener.parseEndpoint(text, configKey: "listen")))
             }
         }
         var endpoints: [Endpoint] = []
         for text in configuration.advertise {
-            endpoints.append(try PeerListener.parse(text, of: "advertise"))
+            endpoints.append(try PeerListener.parseEndpoint(text, configKey: "advertise"))
         }
-        if endpoints.isEmpty { endpoints = PeerListener.advertised(sockets.map(\.endpoint)) }
+        if endpoints.isEmpty { endpoints = PeerListener.expandingWildcards(sockets.map(\.endpoint)) }
         own = endpoints
         isChosen = !configuration.listen.isEmpty || !configuration.advertise.isEmpty
         self.called = called
@@ -83,17 +84,18 @@ final class PeerListener {
     }
 
     /// Starts accepting connections from peers that know one of `keys`.
-    func acceptPeers(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
+    func acceptPeers(_ keys: HandshakeTagKeys) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
 
     /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes those peers' connections over
     /// the Unix socket at `path`.
     ///
     /// - Returns: whether the announced endpoints or relays have changed.
-    func updateNodeEndpoints(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
+    func updateNodeEndpoints(_ endpoints: [Endpoint], relays: [Endpoint], nodeSocketPath path: String) -> Bool
+    {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
             guard let giver = Socket.connectWaitingForBacklog(to: path) else { return false }
-            acceptor.receiveConnections(from: giver)
+            acceptor.receiveConnections(overUnixSocket: giver)
             isGiven = true
         }
         defer {
@@ -107,8 +109,8 @@ final class PeerListener {
     func handleNodeDisconnect() { isGiven = false }
 
     private func handleAccepted(_ socket: Int32) {
-        acceptor.releasePendingSlot()
-        let flight = Socket.peekFirstFlight(on: socket)
+        acceptor.releasePendingConnectionSlot()
+        let flight = Socket.peekFirstHandshakeMessage(on: socket)
         let isCalled = flight?.preamble.pattern == .called
         guard let flight, !isCalled || Socket.consumeCallbackPreamble(from: socket) else {
             return Socket.abort(socket)
@@ -126,14 +128,14 @@ final class PeerListener {
     // MARK: Sockets
 
     /// Listens on all addresses with a dual-stack socket, or on IPv4 only if the kernel has no IPv6.
-    private static func bindToAll() throws(SystemError) -> (Int32, Endpoint) {
+    private static func listenOnAllAddresses() throws(SystemError) -> (Int32, Endpoint) {
         let any6 = IPAddress([UInt8](repeating: 0, count: 16))!
         if let both = try? Socket.listenTCP(at: Endpoint(any6, 0)) { return both }
         return try Socket.listenTCP(at: Endpoint(IPAddress(v4: 0), 0))
     }
 
     /// Parses an endpoint such as `127.0.0.1:7000` or `[::1]:7000`. `key` is the config key to name in errors.
-    static func parse(_ text: String, of key: String) throws(SystemError) -> Endpoint {
+    static func parseEndpoint(_ text: String, configKey key: String) throws(SystemError) -> Endpoint {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]),
             let address = try? SocketAddress(
                 ipAddress: String(text[..<colon].filter { $0 != "[" && $0 != "]" }), port: Int(port)),
@@ -146,7 +148,7 @@ final class PeerListener {
 
     /// Expands each wildcard endpoint into the loopback address and the host's interface addresses. Loopback comes first, because
     /// most peers are local.
-    private static func advertised(_ endpoints: [Endpoint]) -> [Endpoint] {
+    private static func expandingWildcards(_ endpoints: [Endpoint]) -> [Endpoint] {
         endpoints.flatMap { endpoint -> [Endpoint] in
             guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
             return [Endpoint(IPAddress(v4: 0x7F00_0001), endpoint.port)]

@@ -19,7 +19,7 @@ final class PeerSessions: PeerLinkDelegate {
     private var acceptedLinkCount: UInt64 = 0
     /// The links that are waiting for a callee to open a reverse connection.
     private var pendingCallbacks: [CallbackID: (link: LinkID, target: DialTarget)] = [:]
-    private var handshakes = HandshakeSlots<LinkID>()
+    private var handshakes = PendingHandshakeLimiter<LinkID>()
     /// The earliest time at which another failed handshake is logged. Until then, failures are only counted.
     private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
     private var isCipherPrepared = false
@@ -29,7 +29,7 @@ final class PeerSessions: PeerLinkDelegate {
     func send(_ frame: ControlFrame, on link: LinkID) {
         guard let link = links[link] else { return }
         if case .reset(let stream, let reason) = frame {
-            link.reset(stream, reason)
+            link.resetStream(stream, reason)
         } else {
             link.send(frame)
         }
@@ -39,16 +39,16 @@ final class PeerSessions: PeerLinkDelegate {
         listener = try PeerListener(
             driver.core.configuration, on: driver.loop,
             local: driver.paths.peersSocket(of: driver.launch.instance),
-            called: { [unowned self] in handleCallback($0, $1) },
+            called: { [unowned self] in handleReverseConnection($0, $1) },
             accept: { [unowned self] in accept($0) })
     }
 
     func stopListening() { listener?.close() }
 
     /// Records how peers reach this host, and announces any change.
-    func setReachable(at endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
+    func updateReachability(endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
         let endpointsChanged = listener?.updateNodeEndpoints(
-            at: endpoints, relays, through: driver.paths.callsSocket)
+            endpoints, relays: relays, nodeSocketPath: driver.paths.callsSocket)
         let zoneChanged = zone != self.zone
         self.zone = zone
         if endpointsChanged == true || zoneChanged { reportEndpoints() }
@@ -67,7 +67,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     func dial(_ id: LinkID, _ target: DialTarget) {
         guard let credential = driver.identity.credentials?.current else { return }
-        prepareCipher()
+        preloadCipherLibrary()
         links[id] = PeerLink.dial(
             id: id, target: target, credential: credential, local: target.instance.flatMap(connectLocally),
             on: driver.socketEvents, delegate: self)
@@ -81,7 +81,7 @@ final class PeerSessions: PeerLinkDelegate {
     /// Accepts a direct connection whose first handshake message is valid.
     private func accept(_ socket: Int32) { accept(socket, .direct) }
 
-    private func accept(_ socket: Int32, _ path: LinkPath) {
+    private func accept(_ socket: Int32, _ path: SessionConnectionPath) {
         guard let credentials = driver.identity.credentials, driver.stage != .stopping,
             links.count < Limits.linksMaximum
         else {
@@ -89,17 +89,17 @@ final class PeerSessions: PeerLinkDelegate {
         }
         let id = LinkID(number: LinkID.firstAccepted.number + acceptedLinkCount)
         acceptedLinkCount += 1
-        if let old = handshakes.admit(id) { links[old]?.close(.limit) }
+        if let old = handshakes.addHandshakingConnection(id) { links[old]?.close(.limit) }
         links[id] = PeerLink.accept(
             id: id, socket: socket, credentials: credentials, path: path, on: driver.socketEvents,
             delegate: self)
     }
 
-    func linkBeganHandshake(_ link: PeerLink) { prepareCipher() }
+    func linkBeganHandshake(_ link: PeerLink) { preloadCipherLibrary() }
 
     /// Loads libcrypto in the background, because loading it on demand would delay the first large encrypted record by
     /// milliseconds. A sidecar without sessions never loads it, to save memory.
-    private func prepareCipher() {
+    private func preloadCipherLibrary() {
         guard !isCipherPrepared else { return }
         isCipherPrepared = true
         try? startThread(named: "mesh-cipher") { preloadLibcrypto() }
@@ -113,13 +113,13 @@ final class PeerSessions: PeerLinkDelegate {
         driver.submit(.linkEstablished(link.id, peer, link.path))
     }
 
-    func linkRenewed(_ link: PeerLink, _ peer: SessionPeer) {
+    func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer) {
         driver.counters.handshakes += 1
         driver.submit(.linkRenewed(link.id, peer))
     }
 
-    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen) {
-        driver.submit(.inboundOpen(driver.router.nextHandle(), link.id, stream, open))
+    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest) {
+        driver.submit(.inboundOpen(driver.router.nextFlowHandle(), link.id, stream, open))
     }
 
     func link(_ link: PeerLink, received frame: ControlFrame) {
@@ -127,7 +127,7 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     func linkClosed(_ link: PeerLink, _ reason: CloseReason, detail: String) {
-        if handshakes.remove(link.id) { handshakeFailed(link, reason, detail) }
+        if handshakes.remove(link.id) { recordHandshakeFailure(link, reason, detail) }
         guard links.removeValue(forKey: link.id) != nil else { return }
         driver.submit(.linkClosed(link.id, reason, detail: detail))
         driver.drainer.recordLoss(of: link.id, reason)
@@ -135,7 +135,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Counts a failed handshake from a peer that knew this sidecar's key but disconnected, or sent an invalid version, payload
     /// or certificate. Logging is rate-limited, because an unauthenticated peer may have recorded the key.
-    private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
+    private func recordHandshakeFailure(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()
         guard driver.stage != .stopping, now >= nextHandshakeWarning else { return }
@@ -153,7 +153,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     // MARK: Reverse connections, as the caller
 
-    func requestCallback(_ id: LinkID, _ target: DialTarget) {
+    func requestReverseConnection(_ id: LinkID, _ target: DialTarget) {
         var generator = SystemRandomNumberGenerator()
         let bytes = (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let ephemeral = X25519KeyPair(secret: .random())
@@ -165,7 +165,7 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     /// Starts the handshake with a callee that has connected back on request.
-    private func handleCallback(_ socket: Int32, _ number: CallbackID) {
+    private func handleReverseConnection(_ socket: Int32, _ number: CallbackID) {
         guard let call = pendingCallbacks.removeValue(forKey: number),
             let credential = driver.identity.credentials?.current
         else { return Socket.abort(socket) }
@@ -178,11 +178,12 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Opens a reverse connection to the sidecar that requested it, directly or through its relay. That sidecar then starts the
     /// handshake.
-    func connect(to endpoints: [Endpoint], _ number: CallbackID, _ path: LinkPath) {
+    func openReverseConnection(to endpoints: [Endpoint], _ number: CallbackID, _ path: SessionConnectionPath)
+    {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
         else { return }
-        let flight = number.firstFlight(of: credential.bundle.id, credential.discoveryKey)
+        let flight = number.firstHandshakeMessage(of: credential.bundle.id, credential.discoveryKey)
         let timeout = TimeAmount.nanoseconds(Int64(Limits.callBackDuration.nanoseconds / 2))
         PendingConnect.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
             switch outcome {
@@ -192,7 +193,7 @@ final class PeerSessions: PeerLinkDelegate {
                 accept(socket, path)
             case .failure(let error):
                 driver.logger.info("cannot open a reverse connection to the client at \(endpoint): \(error)")
-                connect(to: Array(endpoints.dropFirst()), number, path)
+                openReverseConnection(to: Array(endpoints.dropFirst()), number, path)
             }
         }
     }

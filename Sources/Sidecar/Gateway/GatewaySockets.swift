@@ -20,7 +20,7 @@ final class GatewaySockets {
     init(_ driver: Driver) { self.driver = driver }
 
     /// Returns the socket for a `publish` entry, or -1 if it isn't open.
-    func socket(of line: PortPublication) -> Int32 {
+    func socket(for line: PortPublication) -> Int32 {
         open.first { $0.line.sharesSocket(with: line) }?.descriptor ?? -1
     }
 
@@ -31,7 +31,7 @@ final class GatewaySockets {
     }
 
     /// Returns the errno of the last attempt to open the entry's socket, or nil if it is open or hasn't been tried.
-    func failure(of line: PortPublication) -> Int32? {
+    func bindErrno(for line: PortPublication) -> Int32? {
         failed.first { $0.line.sharesSocket(with: line) }?.code
     }
 
@@ -47,13 +47,13 @@ final class GatewaySockets {
         self.lines = lines
         attempts = 0
         driver.launcher.send(.keepPorts(lines))
-        requestMissing()
+        requestMissingSockets()
         return unused
     }
 
-    private func requestMissing() {
+    private func requestMissingSockets() {
         retry?.cancel()
-        let missing = lines.filter { socket(of: $0) < 0 }
+        let missing = lines.filter { socket(for: $0) < 0 }
         guard !missing.isEmpty, driver.stage != .stopping else { return }
         for line in missing { driver.launcher.send(.openPort(line)) }
         attempts += 1
@@ -61,16 +61,16 @@ final class GatewaySockets {
         // one.
         let pause = TimeAmount.milliseconds(attempts < 100 ? 20 : attempts < 700 ? 100 : 1_000)
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
-        retry = driver.loop.scheduleTask(in: pause) { bound.value.requestMissing() }
+        retry = driver.loop.scheduleTask(in: pause) { bound.value.requestMissingSockets() }
     }
 
     /// Stores the launcher's response for a `publish` entry, and returns whether the entry now has a new socket.
     func store(_ socket: Int32?, for line: PortPublication, failure: Int32) -> Bool {
-        guard lines.contains(where: line.sharesSocket), self.socket(of: line) < 0 else {
+        guard lines.contains(where: line.sharesSocket), self.socket(for: line) < 0 else {
             if let socket { Glibc.close(socket) }
             return false
         }
-        let before = self.failure(of: line)
+        let before = self.bindErrno(for: line)
         failed.removeAll { $0.line.sharesSocket(with: line) }
         guard let socket else {
             failed.append((line, failure))

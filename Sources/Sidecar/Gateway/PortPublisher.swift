@@ -30,7 +30,7 @@ final class PortPublisher {
     private var closedPorts: [(line: PortPublication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
     /// The UDP sockets of the `publish` entries that forward to other workloads.
-    private var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
+    private var publishedDatagrams: [Int32: PublishedUDPPort] = [:]
     /// The flows of outside clients that are forwarded to other workloads.
     private var clients: [FlowHandle: OutsideClient] = [:]
     private lazy var gatewaySockets = GatewaySockets(driver)
@@ -67,9 +67,9 @@ final class PortPublisher {
                 guard !isClosed else {
                     return closedPorts.first { $0.line.sharesSocket(with: line) }?.socket ?? -1
                 }
-                return requestsPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
+                return requestsPorts ? gatewaySockets.socket(for: line) : publishedSocket(for: line)
             }
-            portProxy.applyRules(rules, adoptDatagramSockets(lines, sockets), closing: unused)
+            portProxy.applyRules(rules, adoptUDPSockets(lines, sockets), closing: unused)
         } catch {
             driver.logger.error("cannot serve published ports: \(error)")
         }
@@ -81,7 +81,8 @@ final class PortPublisher {
         gatewaySockets.cancelRequests()
         for line in driver.core.portProxyRules.entries.map(\.publication) where line.port.protocol == .tcp {
             let socket: Int32? =
-                requestsPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
+                requestsPorts
+                ? gatewaySockets.socket(for: line) : publishedSockets.first(where: line.isServed)
             if let socket { closedPorts.append((line, socket)) }
         }
         for id in clients.keys.sorted() { (driver.router.flows[id] as? any UDPAssociation)?.expire() }
@@ -97,8 +98,10 @@ final class PortPublisher {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
         let logger = driver.logger
-        let http: PortProxyHTTP? = driver.http?.ports.map { inspected in
-            PortProxyHTTP(targets: driver.core.configuration.httpProgramPorts, pairs: inspected.pairs) {
+        let http: PortProxyHTTPInterface? = driver.http?.ports.map { inspected in
+            PortProxyHTTPInterface(
+                targets: driver.core.configuration.httpProgramPorts, pairs: inspected.pairs
+            ) {
                 event in
                 loop.execute { bound.value.driver.http?.ports?.handle(event) }
             }
@@ -124,7 +127,7 @@ final class PortPublisher {
     }
 
     /// Opens the ports of a new configuration. Returns an error message if it can't be applied, or nil on success.
-    func reloadError(_ configuration: WorkloadConfiguration) -> String? {
+    func openPortsForReload(_ configuration: WorkloadConfiguration) -> String? {
         if driver.isGateway, !configuration.isGateway {
             return
                 "publish: without a program, every port must name a workload, as in 80:web:8080"
@@ -166,16 +169,16 @@ final class PortPublisher {
         let seen = portProxy?.connectedClients() ?? []
         json.member("published", array: driver.core.portProxyRules.entries) { writer, entry in
             let publication = entry.publication
-            writer.object {
+            writer.writeObject {
                 $0.member("address", publication.address?.description)
                 $0.member("port", publication.port.port)
                 $0.member("protocol", publication.port.protocol.description)
                 $0.member("to", publication.target)
                 $0.member("from", strings: publication.from.map(\.description))
                 if let callee = publication.callee { $0.member("workload", callee.description) }
-                let listens = !requestsPorts || gatewaySockets.socket(of: publication) >= 0
+                let listens = !requestsPorts || gatewaySockets.socket(for: publication) >= 0
                 $0.member("listens", listens)
-                if let code = gatewaySockets.failure(of: publication) { $0.member("errno", code) }
+                if let code = gatewaySockets.bindErrno(for: publication) { $0.member("errno", code) }
                 $0.member("open", entry.decision.isAllowed && listens)
                 $0.member("rule", entry.decision.rule)
                 $0.member(
@@ -186,7 +189,7 @@ final class PortPublisher {
             }
         }
         json.member("stand_ins", array: substitutes) { writer, pair in
-            writer.object {
+            writer.writeObject {
                 $0.member("address", pair.address.description)
                 $0.member(
                     "address_v6", SubstituteClientAddresses.ipv6Equivalent(of: pair.address).description)
@@ -195,11 +198,11 @@ final class PortPublisher {
         }
     }
 
-    func sweepListeners(at now: MonotonicTime) {
-        for port in publishedDatagrams.values { port.listener.sweep(at: now) }
+    func expireIdleUDPClients(at now: MonotonicTime) {
+        for port in publishedDatagrams.values { port.listener.removeExpiredDenials(at: now) }
     }
 
-    func isClient(_ id: FlowHandle) -> Bool { clients[id] != nil }
+    func isOutsideClient(_ id: FlowHandle) -> Bool { clients[id] != nil }
 
     /// Registers an outside client's flow. `release` is called once, when the flow closes.
     func addClient(_ id: FlowHandle, of line: PortPublication, release: @escaping () -> Void) {
@@ -213,14 +216,14 @@ final class PortPublisher {
 
     // MARK: Outside clients
 
-    private func acceptClient(_ arrival: PortProxyArrival) {
+    private func acceptClient(_ arrival: ForwardedClientConnection) {
         guard driver.stage != .stopping, driver.router.socketCount < driver.router.flowsMaximum else {
             driver.counters.refusedConnections += 1
             arrival.load.add(-1)
             return Socket.abort(arrival.socket)
         }
         let flow = FlowSocket(
-            arrival.socket, handle: driver.router.nextHandle(), owner: driver.router,
+            arrival.socket, handle: driver.router.nextFlowHandle(), owner: driver.router,
             events: driver.socketEvents)
         flow.preface = arrival.header
         flow.isLendable = arrival.client.port != 0
@@ -242,13 +245,13 @@ final class PortPublisher {
     ///
     /// - Parameter sockets: one for each `publish` entry, or -1 if it isn't open.
     /// - Returns: `sockets`, with -1 in place of those that were moved.
-    private func adoptDatagramSockets(_ lines: [PortPublication], _ sockets: [Int32]) -> [Int32] {
+    private func adoptUDPSockets(_ lines: [PortPublication], _ sockets: [Int32]) -> [Int32] {
         var former = publishedDatagrams
         publishedDatagrams = [:]
         defer { for socket in former.keys { driver.socketEvents.unwatch(socket) } }
         return zip(lines, sockets).map { line, socket in
             guard socket >= 0, line.callee != nil, line.port.protocol == .udp else { return socket }
-            let port = former.removeValue(forKey: socket) ?? PublishedDatagrams(socket, line, driver)
+            let port = former.removeValue(forKey: socket) ?? PublishedUDPPort(socket, line, driver)
             port.updatePublication(line)
             publishedDatagrams[socket] = port
             return -1

@@ -11,21 +11,21 @@ enum HTTPConnectionID: Hashable, Sendable {
     case published(UInt64)
 }
 
-struct HTTPOrigin: Equatable {
+struct HTTPConnectionOrigin: Equatable {
     let id: HTTPConnectionID
-    /// The index of the `RequestGrant` that holds the request rules for this client.
+    /// The index of the `HTTPRequestPermissions` that holds the request rules for this client.
     let grant: Int
     let source: Endpoint
 }
 
 /// A command from the sidecar to its HTTP process.
-enum HTTPCommand: Equatable {
+enum HTTPProcessCommand: Equatable {
     /// Sets or replaces the request rules for one client and port, under the given index.
-    case grant(Int, RequestGrant)
+    case grant(Int, HTTPRequestPermissions)
     /// Starts inspecting a connection to the program's HTTP port, given the streams to the client and the program.
-    case inspect(HTTPOrigin, caller: UInt32, program: UInt32)
+    case inspect(HTTPConnectionOrigin, caller: UInt32, program: UInt32)
     /// Sets, replaces or removes the load-balancing route with this number.
-    case route(Int, RequestRoute?)
+    case route(Int, RequestRoutingTable?)
     /// Starts load-balancing the connection on this stream to a callee's HTTP port.
     case balance(UInt32, route: Int)
     /// Reports which callee instance an upstream stream has connected to.
@@ -35,11 +35,11 @@ enum HTTPCommand: Equatable {
 }
 
 /// A report from the HTTP process to the sidecar, which treats it as untrusted input.
-enum HTTPReport: Equatable {
+enum HTTPProcessReport: Equatable {
     case started(version: UInt64, process: Int32)
     case failed(String)
     case counted(grant: Int, rule: String, RequestCounts)
-    case refused(HTTPOrigin, request: String, RequestRefusal, isEnforced: Bool)
+    case refused(HTTPConnectionOrigin, request: String, RequestRefusal, isEnforced: Bool)
     /// A response is no longer authorized, so the sidecar must drop any of its data that is still buffered.
     case revoked(HTTPConnectionID)
     case synced(backlog: UInt32)
@@ -60,7 +60,7 @@ enum HTTPReport: Equatable {
 
 // MARK: - Encoding
 
-extension HTTPCommand {
+extension HTTPProcessCommand {
     var encoded: [UInt8] {
         let items: [CBOR] =
             switch self {
@@ -78,12 +78,12 @@ extension HTTPCommand {
     init(_ bytes: [UInt8]) throws(CBORError) {
         let (kind, fields) = try CBORFields.decodeMessage(bytes, of: "HTTP command")
         switch kind {
-        case 1: self = try .grant(fields.integer(0), RequestGrant(CBOR(canonical: fields.bytes(1))))
+        case 1: self = try .grant(fields.integer(0), HTTPRequestPermissions(CBOR(canonical: fields.bytes(1))))
         case 2:
             self = try .inspect(
-                HTTPOrigin(fields.item(0)), caller: fields.integer(1), program: fields.integer(2))
+                HTTPConnectionOrigin(fields.item(0)), caller: fields.integer(1), program: fields.integer(2))
         case 3: self = try .sync(measuresBacklog: fields.bool(0))
-        case 4: self = try .route(fields.integer(0), fields.optionalValue(1, as: RequestRoute.init))
+        case 4: self = try .route(fields.integer(0), fields.optionalValue(1, as: RequestRoutingTable.init))
         case 5: self = try .balance(fields.integer(0), route: fields.integer(1))
         case 6: self = try .opened(fields.integer(0), LinkID(number: fields.unsigned(1)))
         default: throw fields.invalidFieldError()
@@ -91,7 +91,7 @@ extension HTTPCommand {
     }
 }
 
-extension HTTPReport {
+extension HTTPProcessReport {
     var encoded: [UInt8] {
         let items: [CBOR] =
             switch self {
@@ -136,7 +136,7 @@ extension HTTPReport {
             self = try .counted(grant: fields.integer(0), rule: fields.text(1, maximum: maximum), counts)
         case 4:
             self = try .refused(
-                HTTPOrigin(fields.item(0)), request: fields.text(1, maximum: maximum),
+                HTTPConnectionOrigin(fields.item(0)), request: fields.text(1, maximum: maximum),
                 RequestRefusal(rule: fields.text(2, maximum: maximum)), isEnforced: fields.bool(3))
         case 5: self = try .revoked(HTTPConnectionID(fields.item(0)))
         case 6: self = try .synced(backlog: fields.integer(0))
@@ -161,7 +161,7 @@ extension CBOR {
     fileprivate static func number(_ value: some BinaryInteger) -> CBOR { .unsigned(UInt64(value)) }
 }
 
-extension RequestGrant {
+extension HTTPRequestPermissions {
     fileprivate var item: CBOR {
         .array([
             .text(caller), rules.map { .texts($0.map(\.description)) } ?? .null,
@@ -213,7 +213,7 @@ extension HTTPConnectionID {
     }
 }
 
-extension HTTPOrigin {
+extension HTTPConnectionOrigin {
     fileprivate var item: CBOR {
         .array([
             id.item, .unsigned(UInt64(grant)), .bytes(source.address.bytes), .unsigned(UInt64(source.port)),

@@ -67,7 +67,7 @@ struct RequestMetrics {
         totals[key, default: RequestCounts()].add(counts)
     }
 
-    func write(to text: inout MetricsText) {
+    func write(to text: inout PrometheusTextWriter) {
         let series: [(key: Key, value: RequestCounts)] = totals.sorted {
             ($0.key.peer, $0.key.port, $0.key.rule) < ($1.key.peer, $1.key.port, $1.key.rule)
         }
@@ -75,7 +75,7 @@ struct RequestMetrics {
             family in
             for (key, counts) in series {
                 for (outcome, count) in zip(RequestOutcome.allCases, counts.outcomes) where count > 0 {
-                    family.sample(key.labels + [("status", outcome.label)], count)
+                    family.addSample(key.labels + [("status", outcome.label)], count)
                 }
             }
         }
@@ -90,7 +90,7 @@ struct RequestMetrics {
                     total &+= count
                     return (bound == .max ? "+Inf" : "\(Double(bound) / 1e6)", total)
                 }
-                family.histogram(key.labels, buckets: buckets, sum: Double(counts.microseconds) / 1e6)
+                family.addHistogram(key.labels, buckets: buckets, sum: Double(counts.microseconds) / 1e6)
             }
         }
     }

@@ -26,13 +26,13 @@ final class SelfConnectionRelay {
     }
 
     private let sockets: NamespaceThread
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     private var listeners: [Endpoint: Listener] = [:]
 
     /// How long to wait for an expected connection before assuming that it was abandoned.
     private static let timeout = TimeAmount.seconds(2)
 
-    init(sockets: NamespaceThread, events: SocketEvents) {
+    init(sockets: NamespaceThread, events: SocketEventDispatcher) {
         self.sockets = sockets
         self.events = events
     }
@@ -42,7 +42,11 @@ final class SelfConnectionRelay {
     /// Opens a listener at `endpoint` for one more connection, which will be relayed to the program's `port`.
     func expectConnection(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
         let listener: Listener
-        if let open = listeners[endpoint] { listener = open } else { listener = try open(endpoint, port) }
+        if let open = listeners[endpoint] {
+            listener = open
+        } else {
+            listener = try openListener(endpoint, port)
+        }
         listener.expected += 1
         // Restrict this listener to the program's own connections if it leads to an HTTP port, because others would bypass
         // request inspection.
@@ -55,11 +59,11 @@ final class SelfConnectionRelay {
         }
     }
 
-    private func open(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
+    private func openListener(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
         let listener = Listener(try sockets.takeSocket(SocketKind(location: .workload, use: .marked)))
         guard Socket.bind(listener.socket, to: endpoint) == 0,
             Socket.listen(listener.socket, backlog: 1_024) == 0,
-            events.watchLevelTriggered(SocketEvents.input, of: listener.socket, for: listener)
+            events.watchLevelTriggered(SocketEventDispatcher.input, of: listener.socket, for: listener)
         else {
             let failure = SystemError("listen(\(endpoint))")
             events.removeHandler(listener.socket)
@@ -117,7 +121,7 @@ private final class SelfConnection: SocketRelayDelegate {
     private let relay: SocketRelay
     private var retained: SelfConnection?
 
-    init(server: Int32, events: SocketEvents) {
+    init(server: Int32, events: SocketEventDispatcher) {
         relay = SocketRelay(callee: server, events: events)
         relay.delegate = self
     }
@@ -135,7 +139,7 @@ private final class SelfConnection: SocketRelayDelegate {
     }
 
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
-        relay.takeRemainder(of: side, error: error, isReset: true)?.start()
+        relay.detachRemainingData(of: side, error: error, isReset: true)?.start()
         relay.close(isReset: true)
         retained = nil
     }

@@ -14,7 +14,7 @@ import Transport
 /// completes during connect(2), which a second call confirms. If the backlog is full, the socket is rechecked at increasing
 /// intervals until the kernel gives up or the attempt is cancelled.
 final class WorkloadConnector {
-    enum Outcome {
+    enum ConnectResult {
         /// The connected socket, which resets on close. The receiver takes ownership.
         case connected(Int32)
         case failed(CloseReason)
@@ -34,12 +34,12 @@ final class WorkloadConnector {
     private var retry: Scheduled<Void>?
     private var pending: Int32 = -1
     /// The completion handler, or nil once it has been called or the attempt was cancelled.
-    private var completion: ((Outcome) -> Void)?
+    private var completion: ((ConnectResult) -> Void)?
 
     /// Creates a connection attempt. If all routes refuse the connection, they are retried until `retryDeadline`.
     init(
         routes: WorkloadRoutes, loop: any EventLoop, sockets: NamespaceThread,
-        retryDeadline: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (Outcome) -> Void
+        retryDeadline: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (ConnectResult) -> Void
     ) {
         allRoutes = routes
         self.routes = routes.first[...]
@@ -53,10 +53,11 @@ final class WorkloadConnector {
     func start() {
         while let route = nextRoute() {
             do {
-                switch try open(route) {
+                switch try attemptConnection(route) {
                 case .connected(let socket): return complete(.connected(socket))
                 case .refused: continue
-                case .pending(let socket): return wait(for: socket, route, delay: .microseconds(200))
+                case .pending(let socket):
+                    return scheduleRecheck(for: socket, route, delay: .microseconds(200))
                 case .unreachable where route.isOptional: continue
                 case .unreachable: return complete(.failed(.unreachable))
                 }
@@ -96,7 +97,7 @@ final class WorkloadConnector {
         pending = -1
     }
 
-    private func complete(_ outcome: Outcome) {
+    private func complete(_ outcome: ConnectResult) {
         let call = completion
         completion = nil
         call?(outcome)
@@ -104,7 +105,7 @@ final class WorkloadConnector {
 
     // MARK: Trying a single route
 
-    private enum Attempt {
+    private enum AttemptResult {
         case connected(Int32)
         case refused
         case pending(Int32)
@@ -112,16 +113,18 @@ final class WorkloadConnector {
     }
 
     /// Connects over `route`, from the peer's original source port if it is free, or else from any port.
-    private func open(_ route: WorkloadRoute) throws(SystemError) -> Attempt {
+    private func attemptConnection(_ route: WorkloadRoute) throws(SystemError) -> AttemptResult {
         if route.source.port != 0 {
-            let attempt = try open(route, from: route.source)
+            let attempt = try attemptConnection(route, from: route.source)
             if let attempt { return attempt }
         }
-        return try open(route, from: Endpoint(route.source.address, 0)) ?? .unreachable
+        return try attemptConnection(route, from: Endpoint(route.source.address, 0)) ?? .unreachable
     }
 
     /// Connects over `route` from `source`. Returns nil if that source endpoint is unavailable.
-    private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
+    private func attemptConnection(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError)
+        -> AttemptResult?
+    {
         let socket = try sockets.takeSocket(route.kind)
         Socket.setResetOnClose(socket)
         var code = Socket.bind(socket, to: source)
@@ -141,7 +144,7 @@ final class WorkloadConnector {
         }
     }
 
-    private func wait(for socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
+    private func scheduleRecheck(for socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
         pending = socket
         let bound = NIOLoopBound(self, eventLoop: loop)
         retry = loop.scheduleTask(in: delay) { bound.value.recheckConnection(socket, route, delay: delay) }
@@ -153,7 +156,7 @@ final class WorkloadConnector {
         case 0, EISCONN: complete(.connected(socket))
         case EALREADY, EINPROGRESS:
             let next = min(delay.nanoseconds * 2, 50_000_000)
-            wait(for: socket, route, delay: .nanoseconds(next))
+            scheduleRecheck(for: socket, route, delay: .nanoseconds(next))
         case ECONNREFUSED:
             close(socket)
             start()

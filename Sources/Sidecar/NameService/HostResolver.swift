@@ -46,24 +46,29 @@ final class HostResolver {
     }
 
     /// Resolves `host` to IPv4 addresses, and calls `completion` on the event loop.
-    func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (NameLookup) -> Void) {
-        runOnThread({ HostResolver.addresses(of: host, usesSearchList) }, orElse: .failure, completion)
+    func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (DNSLookupResult) -> Void)
+    {
+        runOnThread(
+            { HostResolver.resolveAddresses(of: host, usesSearchList) }, failureResult: .failure, completion)
     }
 
     /// Performs a reverse lookup of `address`, provided that the kernel's routes place it in one of `scopes`.
-    func records(
-        of address: IPAddress, name: String, type: UInt16, in scopes: Set<AddressScope>,
+    func reverseLookUp(
+        _ address: IPAddress, name: String, type: UInt16, allowedScopes scopes: Set<AddressScope>,
         completion: @escaping (RecordsResult) -> Void
     ) {
-        runOnThread({ HostResolver.records(of: address, name, type, scopes) }, orElse: .failure, completion)
+        runOnThread(
+            { HostResolver.blockingReverseLookUp(of: address, name, type, scopes) }, failureResult: .failure,
+            completion)
     }
 
-    func records(of name: String, type: UInt16, completion: @escaping (RecordsResult) -> Void) {
-        runOnThread({ HostResolver.records(of: name, type) }, orElse: .failure, completion)
+    func queryRecords(of name: String, type: UInt16, completion: @escaping (RecordsResult) -> Void) {
+        runOnThread(
+            { HostResolver.blockingQueryRecords(of: name, type) }, failureResult: .failure, completion)
     }
 
     func runOnThread<CommandOutput: Sendable>(
-        _ question: @escaping @Sendable () -> CommandOutput, orElse failure: CommandOutput,
+        _ question: @escaping @Sendable () -> CommandOutput, failureResult failure: CommandOutput,
         _ completion: @escaping (CommandOutput) -> Void
     ) {
         let pending = NIOLoopBoundBox<((CommandOutput) -> Void)?>(completion, eventLoop: loop)
@@ -92,14 +97,14 @@ final class HostResolver {
 
     // MARK: Lookup threads
 
-    private final class Work: Sendable {
+    private final class ThreadClosureBox: Sendable {
         let run: @Sendable () -> Void
         init(_ run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
     /// Runs `body` on a new detached thread. Returns false if the thread can't be created.
     private static func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
-        let work = Unmanaged.passRetained(Work(body))
+        let work = Unmanaged.passRetained(ThreadClosureBox(body))
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
@@ -111,7 +116,7 @@ final class HostResolver {
         let code = pthread_create(
             &thread, &attributes,
             { argument in
-                if let argument { Unmanaged<Work>.fromOpaque(argument).takeRetainedValue().run() }
+                if let argument { Unmanaged<ThreadClosureBox>.fromOpaque(argument).takeRetainedValue().run() }
                 return nil
             }, work.toOpaque())
         if code != 0 { work.release() }
@@ -122,13 +127,13 @@ final class HostResolver {
         HostsFile(FileBytes.read("/etc/hosts", limit: Limits.smallFileBytesMaximum) ?? [])
     }
 
-    private static func addresses(of host: String, _ usesSearchList: Bool) -> NameLookup {
+    private static func resolveAddresses(of host: String, _ usesSearchList: Bool) -> DNSLookupResult {
         // A trailing dot disables the search list, but also stops libc from finding the name in /etc/hosts. So add no dot to a
         // name that is listed there.
-        NameLookup(resolving: usesSearchList || hostsFile.contains(host) ? host : host + ".")
+        DNSLookupResult(resolving: usesSearchList || hostsFile.contains(host) ? host : host + ".")
     }
 
-    private static func records(
+    private static func blockingReverseLookUp(
         of address: IPAddress, _ name: String, _ type: UInt16, _ scopes: Set<AddressScope>
     ) -> RecordsResult {
         guard let scope = scope(of: address) else { return .failure }
@@ -136,7 +141,7 @@ final class HostResolver {
         if type == DNSQuestion.Kind.ptr.rawValue, let known = hostsFile.name(of: address) {
             return .hostName(known)
         }
-        return records(of: name, type)
+        return blockingQueryRecords(of: name, type)
     }
 
     /// Asks the kernel whether `address` is on this host, on a local link or elsewhere, without sending any packet. Returns nil
@@ -151,7 +156,7 @@ final class HostResolver {
         }
     }
 
-    private static func records(of name: String, _ type: UInt16) -> RecordsResult {
+    private static func blockingQueryRecords(of name: String, _ type: UInt16) -> RecordsResult {
         // Leave the buffer uninitialized, so that its pages use no memory while the lookup waits.
         let response: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: Limits.dnsResponseBytesMaximum)
         defer { response.deallocate() }

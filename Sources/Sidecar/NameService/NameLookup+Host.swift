@@ -7,13 +7,13 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-extension NameLookup {
+extension DNSLookupResult {
     /// Resolves `name`, blocking until the resolver returns.
     init(resolving name: String) {
         var size: Int = 4_096
         // Grow the buffer as needed: the `hostent` for the largest DNS response takes several times the response's size.
         while size <= 16 * Limits.dnsResponseBytesMaximum {
-            if let result = NameLookup.attempt(name, bufferSize: size) {
+            if let result = DNSLookupResult.resolve(name, bufferSize: size) {
                 self = result
                 return
             }
@@ -23,7 +23,7 @@ extension NameLookup {
     }
 
     /// Performs the lookup with a buffer of `bufferSize` bytes. Returns nil if the buffer is too small.
-    private static func attempt(_ name: String, bufferSize: Int) -> NameLookup? {
+    private static func resolve(_ name: String, bufferSize: Int) -> DNSLookupResult? {
         let buffer: UnsafeMutablePointer<CChar> = .allocate(capacity: bufferSize)
         defer { buffer.deallocate() }
         var entry: hostent = hostent()
@@ -39,19 +39,20 @@ extension NameLookup {
             }
         }
         var addresses: [IPAddress] = []
-        for item in items(of: entry.h_addr_list) {
+        for item in nullTerminatedElements(of: entry.h_addr_list) {
             let address = IPAddress(
                 v4: UInt32(bigEndian: UnsafeRawPointer(item).loadUnaligned(as: UInt32.self)))
             if !addresses.contains(address) { addresses.append(address) }
         }
-        let names: [String] = (items(of: entry.h_aliases) + [entry.h_name].compactMap { $0 }).map {
-            String(cString: $0)
-        }
-        return .addresses(addresses, aliases: NameLookup.aliases(of: name, among: names))
+        let names: [String] = (nullTerminatedElements(of: entry.h_aliases) + [entry.h_name].compactMap { $0 })
+            .map {
+                String(cString: $0)
+            }
+        return .addresses(addresses, aliases: DNSLookupResult.cnameChain(of: name, in: names))
     }
 
     /// The elements of a C array that ends with a null pointer.
-    private static func items(of list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?)
+    private static func nullTerminatedElements(of list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?)
         -> [UnsafeMutablePointer<CChar>]
     {
         var found: [UnsafeMutablePointer<CChar>] = []

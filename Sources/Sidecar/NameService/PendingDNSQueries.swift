@@ -17,7 +17,7 @@ struct PendingDNSQueries<Reply> {
         let reply: Reply
     }
 
-    enum Admission: Equatable {
+    enum AddResult: Equatable {
         /// No identical query is pending, so this one must be resolved.
         case new(DNSQueryID)
         case merged
@@ -32,10 +32,10 @@ struct PendingDNSQueries<Reply> {
     /// The number of waiting clients that were refused or evicted because of a limit.
     private(set) var droppedCount: UInt64 = 0
 
-    mutating func add(_ question: NameServiceQuery, of asker: WaitingClient) -> Admission {
+    mutating func add(_ question: NameServiceQuery, for asker: WaitingClient) -> AddResult {
         if askerCount >= Limits.nameAskersMaximum { evictOldestClients() }
         if let id = ids[question] {
-            if !isRetransmission(asker, among: entries[id]?.askers ?? []) {
+            if !isRetransmission(asker, ofAnyIn: entries[id]?.askers ?? []) {
                 entries[id]?.askers.append(asker)
                 askerCount += 1
             }
@@ -54,7 +54,7 @@ struct PendingDNSQueries<Reply> {
     }
 
     /// Removes a pending query, and returns the clients that are waiting for its answer.
-    mutating func complete(_ id: DNSQueryID) -> [WaitingClient] {
+    mutating func removeQuery(_ id: DNSQueryID) -> [WaitingClient] {
         guard let (question, askers) = entries.removeValue(forKey: id) else { return [] }
         ids[question] = nil
         askerCount -= askers.count
@@ -75,7 +75,7 @@ struct PendingDNSQueries<Reply> {
 
     /// Returns whether `asker` is a UDP retransmission. Only the latest clients are checked, which bounds the cost; a duplicate
     /// response is harmless.
-    private func isRetransmission(_ asker: WaitingClient, among askers: [WaitingClient]) -> Bool {
+    private func isRetransmission(_ asker: WaitingClient, ofAnyIn askers: [WaitingClient]) -> Bool {
         guard case .datagram = asker.origin else { return false }
         return askers.suffix(64).contains { $0.origin == asker.origin && $0.message.id == asker.message.id }
     }

@@ -9,7 +9,7 @@ import Workloads
 /// Passes the workload's DNS queries to the core, and to the host's resolver if the core says so.
 final class WorkloadDNS {
     private let driver: Driver
-    private(set) lazy var server = NameService(loop: driver.loop) { [unowned self] query, question in
+    private(set) lazy var server = DNSServer(loop: driver.loop) { [unowned self] query, question in
         guard driver.identity.credentials != nil else {
             return pendingQueries.append(.nameQuery(query, question))
         }
@@ -53,16 +53,16 @@ final class WorkloadDNS {
     func reply(_ query: DNSQueryID, _ answer: NameServiceAnswer) {
         switch answer {
         case .relay(let name, let type):
-            resolver.records(of: name, type: type) { [unowned self] in finish(query, $0) }
+            resolver.queryRecords(of: name, type: type) { [unowned self] in answerWithRecords(query, $0) }
         case .reverse(let address, let name, let type, let scopes):
-            resolver.records(of: address, name: name, type: type, in: scopes) { [unowned self] in
-                finish(query, $0)
+            resolver.reverseLookUp(address, name: name, type: type, allowedScopes: scopes) { [unowned self] in
+                answerWithRecords(query, $0)
             }
         default: server.answer(query, answer)
         }
     }
 
-    private func finish(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
+    private func answerWithRecords(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
         server.answer(query, records)
         driver.recordActivity()
     }

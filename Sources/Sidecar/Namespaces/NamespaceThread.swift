@@ -27,9 +27,9 @@ struct SocketKind: Hashable, Sendable {
     enum Location: Hashable, Sendable { case mesh, workload }
     /// The purpose of a socket: TCP (`streams`), UDP (`datagrams`), raw ICMP (`errors`), sock_diag (`diagnosis`), TCP that the
     /// workload's firewall rules can distinguish from the program's (`marked`), or a packet socket (`packets`).
-    enum Use: Hashable, Sendable { case streams, datagrams, errors, diagnosis, marked, packets }
+    enum SocketPurpose: Hashable, Sendable { case streams, datagrams, errors, diagnosis, marked, packets }
     var location: Location
-    var use: Use
+    var use: SocketPurpose
     var isIPv6 = false
 
     static let meshTCP = SocketKind(location: .mesh, use: .streams)
@@ -51,9 +51,9 @@ enum NamespaceEvent: Sendable {
     case dialsRefused([RefusedConnection])
     /// The workload's connection attempts and datagrams that found no listener. The kernel holds each until the sidecar sends
     /// `SidecarMessage.goOn`.
-    case dialsHeld([HeldPacket])
+    case dialsHeld([QueuedPacket])
     /// Packets that the kernel has queued in the workload's namespace until `SidecarMessage.verdict`.
-    case packetsHeld([HeldPacket])
+    case packetsHeld([QueuedPacket])
     case failed(String)
 }
 
@@ -82,10 +82,10 @@ final class NamespaceThread: Sendable {
     /// - Parameter hasNetwork: false if there are no namespaces to enter.
     /// - Parameter sharesNetwork: whether the program is in this process's own network namespace.
     func start(hasNetwork: Bool = true, sharesNetwork: Bool = false) throws(SystemError) {
-        if sharesNetwork { stock.open(keepingReady: false) }
+        if sharesNetwork { stock.enable(prefillsTCPSockets: false) }
         try startThread(named: "mesh-namespaces") {
             if !hasNetwork { Confinement.restrictEventLoopThread() }
-            self.run(in: sharesNetwork ? .workload : nil)
+            self.runFirstThread(in: sharesNetwork ? .workload : nil)
         }
     }
 
@@ -94,7 +94,7 @@ final class NamespaceThread: Sendable {
 
     // MARK: Running on the namespace threads
 
-    private func run(in first: SocketKind.Location?) {
+    private func runFirstThread(in first: SocketKind.Location?) {
         let clock = mesh_clock_step_descriptor()
         var sources = [launcher, first.map(stock.refillDescriptor) ?? -1, clock, -1, -1, -1].map(
             Poll.Source.input)
@@ -107,37 +107,37 @@ final class NamespaceThread: Sendable {
             // Report refusals before launcher messages, because a refused program may have exited, and the launcher's message
             // then stops the sidecar.
             if sources[5].isReady, sources[5].descriptor >= 0 {
-                report(.dialsRefused(RefusalReader.readRefusals(sources[5].descriptor)))
+                report(.dialsRefused(RefusedConnectionReader.readRefusals(sources[5].descriptor)))
             }
-            if sources[0].isReady, !receive(&location, &sources) { sources[0] = .input(-1) }
+            if sources[0].isReady, !receiveLauncherMessage(&location, &sources) { sources[0] = .input(-1) }
             if sources[3].isReady, sources[3].descriptor >= 0 {
-                report(.dialsHeld(HeldDialReader.readPackets(sources[3].descriptor)))
+                report(.dialsHeld(QueuedPacketReader.readPackets(sources[3].descriptor)))
             }
             if sources[4].isReady, sources[4].descriptor >= 0 {
-                report(.packetsHeld(HeldDialReader.readPackets(sources[4].descriptor)))
+                report(.packetsHeld(QueuedPacketReader.readPackets(sources[4].descriptor)))
             }
             guard let location else { continue }
             sources[1].descriptor = stock.refillDescriptor(location)
-            if sources[1].isReady { stock.drainRequests(location) }
+            if sources[1].isReady { stock.drainWakeupPipe(location) }
             stock.refill(location)
         }
     }
 
     /// The main loop of the second thread, which enters `namespace` and keeps its socket pool filled.
-    private func serve(_ location: SocketKind.Location, in namespace: Int32) {
-        guard enter(location, namespace) else { return }
+    private func runSecondThread(_ location: SocketKind.Location, in namespace: Int32) {
+        guard enterNamespace(location, namespace) else { return }
         var sources = [Poll.Source.input(stock.refillDescriptor(location))]
         while true {
             stock.refill(location)
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
-            if sources[0].isReady { stock.drainRequests(location) }
+            if sources[0].isReady { stock.drainWakeupPipe(location) }
         }
     }
 
     /// Moves the calling thread into the namespace permanently.
-    private func enter(_ location: SocketKind.Location, _ namespace: Int32) -> Bool {
+    private func enterNamespace(_ location: SocketKind.Location, _ namespace: Int32) -> Bool {
         let result = mesh_enter_namespace(namespace, Int32(MESH_NEW_NETWORK))
         // Build the error only on failure, because doing so would add a millisecond to every launch.
         let failure = result == 0 ? nil : SystemError("setns(\(location))")
@@ -148,7 +148,9 @@ final class NamespaceThread: Sendable {
     }
 
     /// Receives and reports one message from the launcher. Returns false once the launcher's socket has closed.
-    private func receive(_ location: inout SocketKind.Location?, _ sources: inout [Poll.Source]) -> Bool {
+    private func receiveLauncherMessage(
+        _ location: inout SocketKind.Location?, _ sources: inout [Poll.Source]
+    ) -> Bool {
         var descriptors = [Int32](repeating: -1, count: 4)
         var count = 0
         var sender: pid_t = 0
@@ -185,7 +187,7 @@ final class NamespaceThread: Sendable {
 
     /// Enters the network namespaces. `descriptors` holds the workload's namespace, the mesh-side one (veth only), and the TAP, if any.
     ///
-    /// - Parameter refusals: set to the socket of `RefusalReader`, which must exist before the program starts.
+    /// - Parameter refusals: set to the socket of `RefusedConnectionReader`, which must exist before the program starts.
     /// - Returns: the namespace that this thread is now in.
     private func enterNamespaces(
         _ descriptors: [Int32], _ network: SidecarNetworkSetup, _ refusals: inout Int32
@@ -198,16 +200,18 @@ final class NamespaceThread: Sendable {
         }
         let workload = descriptors[0]
         if hasMesh, mesh_enter_namespace(workload, Int32(MESH_NEW_NETWORK)) == 0 {
-            refusals = RefusalReader.open(range)
+            refusals = RefusedConnectionReader.openPacketSocket(range)
             if refusals >= 0 { report(.seesRefusedDials) }
         }
         // Start the second thread now, so that it inherits the capability to enter namespaces before this thread drops it.
-        if hasMesh { try startThread(named: "mesh-workload") { self.serve(.workload, in: workload) } }
+        if hasMesh {
+            try startThread(named: "mesh-workload") { self.runSecondThread(.workload, in: workload) }
+        }
         let location = hasMesh ? SocketKind.Location.mesh : .workload
-        guard enter(location, hasMesh ? descriptors[1] : workload) else {
+        guard enterNamespace(location, hasMesh ? descriptors[1] : workload) else {
             throw SystemError("network namespace \(location)", code: EPERM)
         }
-        stock.open(keepingReady: hasMesh)
+        stock.enable(prefillsTCPSockets: hasMesh)
         return location
     }
 
@@ -300,7 +304,7 @@ private final class SocketPool: @unchecked Sendable {
     func refillDescriptor(_ location: SocketKind.Location) -> Int32 { wakeupPipe(location).hearing }
 
     /// Enables the pool. If `keepingReady` is true, mesh-side TCP sockets are created before the first request.
-    func open(keepingReady: Bool) {
+    func enable(prefillsTCPSockets keepingReady: Bool) {
         lock.withLock {
             opened = true
             if keepingReady { levels[.meshTCP] = Limits.blankSocketsMinimum }
@@ -334,7 +338,7 @@ private final class SocketPool: @unchecked Sendable {
         return socket
     }
 
-    func drainRequests(_ location: SocketKind.Location) {
+    func drainWakeupPipe(_ location: SocketKind.Location) {
         var bytes = [UInt8](repeating: 0, count: 64)
         while read(refillDescriptor(location), &bytes, bytes.count) > 0 {}
     }

@@ -15,11 +15,11 @@ final class DatagramListener: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
 
     let endpoint: Endpoint
-    private unowned let owner: any DatagramOwner
+    private unowned let owner: any UDPAssociationOwner
     /// Writes replies through the user-space network stack if this listener has no socket; otherwise nil.
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
-    private var associations: [Endpoint: OutboundAssociation] = [:]
+    private var associations: [Endpoint: OutboundUDPAssociation] = [:]
     /// The associations that were open when the callee stopped serving this endpoint. They can now only receive replies.
     private var draining: Set<FlowHandle> = []
     /// The sources whose association was just denied, each with the time until which its datagrams are dropped.
@@ -27,14 +27,14 @@ final class DatagramListener: ChannelInboundHandler {
     private var isClosed = false
     /// The associations that were opened to another port of this callee, and then got a reply from this port. The workload's
     /// datagrams to this port use their existing streams.
-    private var guests: [Endpoint: OutboundAssociation] = [:]
+    private var guests: [Endpoint: OutboundUDPAssociation] = [:]
     /// Whether the callee serves this port. If false, only the associations in `guests` may send here.
     var isServed = true
     /// The replies that arrived before NIO had registered the socket.
     private var early: [AddressedEnvelope<ByteBuffer>] = []
 
     init(
-        _ endpoint: Endpoint, owner: any DatagramOwner, answers: (([UInt8], Endpoint) -> Void)? = nil
+        _ endpoint: Endpoint, owner: any UDPAssociationOwner, answers: (([UInt8], Endpoint) -> Void)? = nil
     ) {
         self.endpoint = endpoint
         self.owner = owner
@@ -46,7 +46,7 @@ final class DatagramListener: ChannelInboundHandler {
         let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.takeSocket(kind)
         // Allow address reuse. If the peer also sends from this port, the socket that delivers its datagrams is bound to it too
-        // (`CallerPorts`).
+        // (`UDPSourcePortTable`).
         Socket.set(.reuseAddress, on: socket)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
@@ -71,7 +71,7 @@ final class DatagramListener: ChannelInboundHandler {
             .whenFailure { _ in }
     }
 
-    /// Closes the socket immediately, so that the kernel answers new datagrams with "port unreachable". See also `withdraw()`.
+    /// Closes the socket immediately, so that the kernel answers new datagrams with "port unreachable". See also `closeAfterOpenAssociations()`.
     func close() {
         isClosed = true
         context?.close(promise: nil)
@@ -79,7 +79,7 @@ final class DatagramListener: ChannelInboundHandler {
 
     /// Stops accepting new associations, and closes once the open ones have ended. The notice that a callee has left travels
     /// through the nodes, so it can arrive before the callee's last replies.
-    func withdraw() {
+    func closeAfterOpenAssociations() {
         isServed = false
         draining.formUnion(associations.values.map(\.handle))
         associations = [:]
@@ -108,14 +108,16 @@ final class DatagramListener: ChannelInboundHandler {
 
     func handleDatagram(_ bytes: ByteBuffer, from source: Endpoint) {
         if let guest = guests[source] { return guest.send(bytes, to: endpoint.port) }
-        guard isServed else { return owner.holdUnserved(bytes, from: source, to: endpoint) }
-        guard !isSilenced(source) else { return }
+        guard isServed else { return owner.holdUntilListenerExists(bytes, from: source, to: endpoint) }
+        guard !isTemporarilyDenied(source) else { return }
         if let association = associations[source] { return association.send(bytes, to: endpoint.port) }
-        let made = owner.newAssociation { OutboundAssociation($0, from: source, on: self, owner: owner) }
+        let made = owner.makeAssociationIfAllowed {
+            OutboundUDPAssociation($0, from: source, on: self, owner: owner)
+        }
         guard let association = made else { return }
         associations[source] = association
         association.send(bytes, to: endpoint.port)
-        owner.associationBegan(association, source: source, destination: endpoint)
+        owner.handleNewAssociation(association, source: source, destination: endpoint)
     }
 
     /// Ignores errors, such as an ICMP error for a reply that the workload no longer waited for.
@@ -137,9 +139,11 @@ final class DatagramListener: ChannelInboundHandler {
 
     fileprivate func flush() { context?.flush() }
 
-    fileprivate func addGuest(_ guest: OutboundAssociation, from source: Endpoint) { guests[source] = guest }
+    fileprivate func addCrossPortAssociation(_ guest: OutboundUDPAssociation, from source: Endpoint) {
+        guests[source] = guest
+    }
 
-    fileprivate func removeGuest(_ guest: OutboundAssociation, from source: Endpoint) {
+    fileprivate func removeCrossPortAssociation(_ guest: OutboundUDPAssociation, from source: Endpoint) {
         guard guests[source] === guest else { return }
         guests[source] = nil
         removeIfUnused()
@@ -155,40 +159,40 @@ final class DatagramListener: ChannelInboundHandler {
         }
     }
 
-    private func isSilenced(_ source: Endpoint) -> Bool {
+    private func isTemporarilyDenied(_ source: Endpoint) -> Bool {
         guard let until = silenced[source] else { return false }
         return MonotonicTime.current() < until
     }
 
     /// Removes the expired entries from `silenced`.
-    func sweep(at now: MonotonicTime) {
+    func removeExpiredDenials(at now: MonotonicTime) {
         silenced = silenced.filter { $0.value > now }
     }
 }
 
 /// The owner of UDP associations.
-protocol DatagramOwner: FlowOwner {
+protocol UDPAssociationOwner: FlowOwner {
     /// Creates and registers an association with `make`. Returns nil if a limit has been reached or the sidecar is stopping.
-    func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
-    func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint)
+    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
+    func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
     /// Returns the listener for an endpoint from which a callee has replied, although the workload may never have sent to it.
     /// Creates a listener for such replies if there is none. Returns nil if that isn't possible.
-    func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener?
+    func replyListener(at endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
     /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.
-    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
+    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
     /// Sends the workload an ICMP port unreachable error for its datagram from `source` to `destination`.
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
 }
 
 /// A UDP association from one port of the workload to one port of a peer.
-final class OutboundAssociation: UDPAssociation {
+final class OutboundUDPAssociation: UDPAssociation {
     let handle: FlowHandle
     private let source: Endpoint
     /// The listener that received this association's first datagram. The reference is strong, because the association may still
     /// need the listener after `owner` has dropped it.
     private let listener: DatagramListener
-    private unowned let owner: any DatagramOwner
+    private unowned let owner: any UDPAssociationOwner
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
     private var held: [ByteBuffer] = []
@@ -201,7 +205,7 @@ final class OutboundAssociation: UDPAssociation {
 
     init(
         _ handle: FlowHandle, from source: Endpoint, on listener: DatagramListener,
-        owner: any DatagramOwner
+        owner: any UDPAssociationOwner
     ) {
         self.handle = handle
         self.source = source
@@ -221,7 +225,7 @@ final class OutboundAssociation: UDPAssociation {
         held.append(ByteBuffer(bytes: bytes.readableBytesView))
     }
 
-    func join(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
@@ -237,21 +241,21 @@ final class OutboundAssociation: UDPAssociation {
         answering?.sendReply(bytes, to: source)
     }
 
-    func setDatagramPort(ofPort port: UInt16) {
+    func setDatagramPort(_ port: UInt16) {
         guard !isOver, port != listener.endpoint.port else {
             answering = listener
             return
         }
         answering = others[port]
         guard answering == nil, others.count < Limits.answeringPortsMaximum,
-            let other = owner.listener(forGuestsAt: Endpoint(listener.endpoint.address, port))
+            let other = owner.replyListener(at: Endpoint(listener.endpoint.address, port))
         else { return }
-        other.addGuest(self, from: source)
+        other.addCrossPortAssociation(self, from: source)
         others[port] = other
         answering = other
     }
 
-    func receiveComplete() {
+    func receivedBatchDidEnd() {
         listener.flush()
         for other in others.values { other.flush() }
     }
@@ -263,7 +267,7 @@ final class OutboundAssociation: UDPAssociation {
         end(reason)
     }
 
-    func becameSendable() {}
+    func streamDidBecomeWritable() {}
 
     func cut(_ reason: CloseReason) {
         guard !isOver else { return }
@@ -272,7 +276,7 @@ final class OutboundAssociation: UDPAssociation {
 
     func expire() {
         guard !isOver else { return }
-        link?.reset(stream, .idle)
+        link?.resetStream(stream, .idle)
         end(.idle)
     }
 
@@ -284,12 +288,12 @@ final class OutboundAssociation: UDPAssociation {
     /// Closes the association. After a denial, the source's datagrams are dropped for a second, because they would only be denied
     /// again.
     private func close(_ reason: CloseReason) {
-        // Flush explicitly, because the link doesn't call `receiveComplete` if the last frame of a read closed the stream.
-        receiveComplete()
+        // Flush explicitly, because the link doesn't call `receivedBatchDidEnd` if the last frame of a read closed the stream.
+        receivedBatchDidEnd()
         isOver = true
         link = nil
         held = []
-        for other in others.values { other.removeGuest(self, from: source) }
+        for other in others.values { other.removeCrossPortAssociation(self, from: source) }
         others = [:]
         answering = nil
         let now = MonotonicTime.current()

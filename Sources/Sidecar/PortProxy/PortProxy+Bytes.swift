@@ -14,7 +14,7 @@ extension PortProxy {
         _ connection: UnsafeMutablePointer<PortProxyConnection>, _ descriptor: Int32, _ events: UInt32
     ) {
         switch connection.pointee.stage {
-        case .awaitingHeader: return receiveHeader(connection)
+        case .awaitingHeader: return receiveProxyProtocolHeader(connection)
         case .connecting:
             guard descriptor == connection.pointee.workload else { return }
             if Socket.pendingError(of: descriptor) != 0 {
@@ -25,14 +25,14 @@ extension PortProxy {
                     return handleProgramRefusal(connection)
                 }
                 connection.pointee.route = next
-                return dial(connection)
+                return connectToWorkload(connection)
             }
             if events & UInt32(MESH_READY_OUT) != 0 {
                 let number: UInt64 = connection.pointee.number
                 handleConnected(connection)
                 guard connection.pointee.number == number else { return }
                 // Read now, because edge-triggered epoll won't report this event's input again.
-                _ = forwardInput(connection, isFromClient: false, isToTheEnd: true)
+                _ = forwardInput(connection, isFromClient: false, readsUntilEmpty: true)
             }
             return
         case .resetting: return
@@ -47,7 +47,7 @@ extension PortProxy {
         if events & UInt32(MESH_READY_OUT) != 0, !flush(connection, toClient: isClient) { return }
         if events & ~UInt32(MESH_READY_OUT) != 0, connection.pointee.number == number {
             _ = forwardInput(
-                connection, isFromClient: isClient, isToTheEnd: events & PortProxy.readsUntilEmpty != 0)
+                connection, isFromClient: isClient, readsUntilEmpty: events & PortProxy.readsUntilEmpty != 0)
         }
     }
 
@@ -59,14 +59,15 @@ extension PortProxy {
             return handleReset(connection, isClient: toClient, error: errno)
         }
         if !connection.pointee[unsent: toClient].isEmpty { return true }
-        return forwardInput(connection, isFromClient: !toClient, isToTheEnd: true)
+        return forwardInput(connection, isFromClient: !toClient, readsUntilEmpty: true)
     }
 
     /// Forwards one side's input to the other. Returns false if the connection has ended.
     ///
     /// - Parameter isToTheEnd: whether to keep reading after a short read, because more data or an EOF may follow.
     func forwardInput(
-        _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
+        _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool,
+        readsUntilEmpty isToTheEnd: Bool
     ) -> Bool {
         guard connection.pointee.stage == .open else { return false }
         // Skip a side that is already queued in `again`. Otherwise each event of a bulk transfer would add another entry.
@@ -80,7 +81,7 @@ extension PortProxy {
             let count = recv(from, scratch.baseAddress!, PortProxy.scratchBytes, 0)
             if count > 0 {
                 let sent = send(to, scratch.baseAddress!, count, Int32(MSG_NOSIGNAL))
-                connection.pointee.count(count, isFromClient: isFromClient)
+                connection.pointee.addToByteCount(count, isFromClient: isFromClient)
                 if sent < count {
                     guard sent >= 0 || errno == EAGAIN else {
                         return handleReset(connection, isClient: !isFromClient, error: errno)
@@ -91,7 +92,7 @@ extension PortProxy {
                 }
                 if count < PortProxy.scratchBytes, !isToTheEnd { return true }
                 passed += count
-                if passed >= SocketEvents.turnBytes {
+                if passed >= SocketEventDispatcher.turnBytes {
                     connection.pointee[isQueued: isFromClient] = true
                     again.append((connection, connection.pointee.number, isFromClient))
                     return true

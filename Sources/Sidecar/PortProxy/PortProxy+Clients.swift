@@ -12,9 +12,9 @@ import Workloads
 extension PortProxy {
     // MARK: New clients
 
-    func accept(_ index: Int) {
+    func acceptClients(onListenerAt index: Int) {
         for _ in 0..<64 {
-            guard hasRoom(index) else { return stopAccepting(index) }
+            guard hasRoom(onListenerAt: index) else { return pauseAccepting(onListenerAt: index) }
             guard let (socket, peer) = Socket.accept(from: listeners[index].descriptor) else {
                 if errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM {
                     usleep(10_000)
@@ -41,14 +41,14 @@ extension PortProxy {
         }
     }
 
-    private func hasRoom(_ index: Int) -> Bool {
+    private func hasRoom(onListenerAt index: Int) -> Bool {
         let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
         return PortConnectionQuota(maximum: connectionsMaximum).canAcceptClient(
             portClientCount: listeners[index].load.count, clientCountsPerPort: all)
     }
 
     /// Pauses accepting on a full listener. New clients wait in the listen backlog until some connections have closed.
-    private func stopAccepting(_ index: Int) {
+    private func pauseAccepting(onListenerAt index: Int) {
         listeners[index].isFull = true
         _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
         let now = MonotonicTime.current()
@@ -60,7 +60,7 @@ extension PortProxy {
     }
 
     func resumeAccepting() {
-        for index in listeners.indices where listeners[index].isFull && hasRoom(index) {
+        for index in listeners.indices where listeners[index].isFull && hasRoom(onListenerAt: index) {
             listeners[index].isFull = false
             _ = mesh_epoll_want(epoll, listeners[index].descriptor, UInt32(MESH_READY_IN), 0)
         }
@@ -89,39 +89,44 @@ extension PortProxy {
 
     func authorize(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         connection.pointee.stage = .connecting
-        let decision = decision(of: connection)
+        let decision = accessDecision(for: connection)
         guard decision.isAllowed else {
             if refused.count < 1_024, refused.insert(connection.pointee.source.address).inserted {
                 queueReport(.refused(decision.reason), connection, rule: decision.rule)
             }
-            return drop(connection, isReset: true)
+            return closeWithoutReport(connection, isReset: true)
         }
-        guard let line = publication(of: connection), line.callee != nil else { return dial(connection) }
-        handOver(connection, by: line)
+        guard let line = publication(of: connection), line.callee != nil else {
+            return connectToWorkload(connection)
+        }
+        passToEventLoop(connection, by: line)
     }
 
     /// Passes a connection to the event loop, because its port forwards to another workload. The event loop handles it as a flow.
-    private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: PortPublication) {
+    private func passToEventLoop(
+        _ connection: UnsafeMutablePointer<PortProxyConnection>, by line: PortPublication
+    ) {
         let socket = connection.pointee.client
         if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
         arrivals.append(
-            PortProxyArrival(
+            ForwardedClientConnection(
                 socket: socket, client: connection.pointee.source, line: line,
-                header: header(of: connection), load: listeners[connection.pointee.listener].load))
+                header: proxyProtocolHeader(of: connection), load: listeners[connection.pointee.listener].load
+            ))
         byDescriptor[Int(socket)] = nil
         connection.pointee.number = 0
         spare.append(connection)
     }
 
     /// Returns the PROXY protocol header that identifies the client to the program, or an empty array if none is configured.
-    private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
+    private func proxyProtocolHeader(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
         guard let kind = publication(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
         return ProxyProtocol.encodeHeader(kind, from: connection.pointee.source, to: server)
     }
 
     /// Reads the PROXY protocol header of a client that is itself a proxy.
-    func receiveHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func receiveProxyProtocolHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let count = recv(
             connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
         )
@@ -136,13 +141,13 @@ extension PortProxy {
             queueReport(
                 .refused(.protocolError), connection,
                 rule: "accept-proxy: it began without the PROXY protocol")
-            drop(connection, isReset: true)
+            closeWithoutReport(connection, isReset: true)
         }
     }
 
     // MARK: Connecting to the workload
 
-    func dial(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func connectToWorkload(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         var route: PortProxyRoute? = connection.pointee.route
         while let next = route {
             connection.pointee.route = next
@@ -162,7 +167,7 @@ extension PortProxy {
     func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyRoute) -> Int32 {
         guard
             let way = clientSources.workloadRoute(
-                for: connection.pointee.source, by: route, to: target(of: connection)),
+                for: connection.pointee.source, by: route, to: targetPort(of: connection)),
             let socket = try? sockets.takeSocket(way.kind)
         else { return EHOSTUNREACH }
         guard Int(socket) < descriptorsMaximum else {
@@ -189,12 +194,13 @@ extension PortProxy {
         listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
     }
 
-    func target(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
+    func targetPort(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
         publication(of: connection)?.target ?? 0
     }
 
-    var clientSources: ClientSources {
-        ClientSources(isVeth: isVeth, own: rules.own, ownV6: rules.ownV6, substitutes: substitutes)
+    var clientSources: OutsideClientRouteBuilder {
+        OutsideClientRouteBuilder(
+            isVeth: isVeth, own: rules.own, ownV6: rules.ownV6, substitutes: substitutes)
     }
 
     func handleProgramRefusal(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
@@ -206,8 +212,9 @@ extension PortProxy {
         listeners[index].route = .client
         listeners[index].standInRoute = .standIn
         queueReport(
-            .refused(.workloadRefused), connection, rule: "nothing listens at \(target(of: connection))/tcp")
-        drop(connection, isReset: true)
+            .refused(.workloadRefused), connection,
+            rule: "nothing listens at \(targetPort(of: connection))/tcp")
+        closeWithoutReport(connection, isReset: true)
     }
 
     func handleConnected(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
@@ -220,10 +227,10 @@ extension PortProxy {
         }
         guard interceptHTTP(connection) else {
             queueReport(.refused(.limit), connection, rule: "too many HTTP connections")
-            return drop(connection, isReset: true)
+            return closeWithoutReport(connection, isReset: true)
         }
         connection.pointee.stage = .open
-        header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
+        proxyProtocolHeader(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
         queueReport(.opened, connection)
         guard connection.pointee.toWorkload.send(to: connection.pointee.workload) else {
             _ = handleReset(connection, isClient: false, error: errno)
@@ -233,7 +240,7 @@ extension PortProxy {
         // read its pending input here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
-            _ = forwardInput(connection, isFromClient: true, isToTheEnd: true)
+            _ = forwardInput(connection, isFromClient: true, readsUntilEmpty: true)
         }
     }
 }

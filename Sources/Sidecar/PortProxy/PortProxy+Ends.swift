@@ -18,7 +18,7 @@ extension PortProxy {
         }
         // Disable the reset, so that closing the socket sends a FIN.
         Socket.setResetOnClose(sink, false)
-        end(connection, .finished, isReset: false)
+        reportAndClose(connection, .finished, isReset: false)
         return false
     }
 
@@ -35,12 +35,12 @@ extension PortProxy {
             PendingReset(
                 connection: connection, number: connection.pointee.number, isToClient: !isClient,
                 error: error, hasInput: !connection.pointee[hasEnded: isClient],
-                deadline: .beforeReset(at: .current())))
+                deadline: .forDataBeforeReset(at: .current())))
         return false
     }
 
     /// Resets each connection whose remaining data has been acknowledged or has stalled.
-    func continueResets(at now: MonotonicTime) {
+    func advancePendingResets(at now: MonotonicTime) {
         var pending: [PendingReset] = []
         swap(&pending, &resets)
         for var reset in pending where reset.connection.pointee.number == reset.number {
@@ -53,10 +53,10 @@ extension PortProxy {
                 + (reset.hasInput
                     ? Socket.unreadByteCount(of: connection.pointee[socket: !reset.isToClient]) : 0)
             let left: Int = unsent + Socket.unacknowledgedByteCount(of: sink)
-            if isAlive, left > 0, reset.deadline.check(left, at: now) == nil {
+            if isAlive, left > 0, reset.deadline.checkExpiry(remainingWork: left, at: now) == nil {
                 resets.append(reset)
             } else {
-                end(connection, .workloadReset, isReset: true)
+                reportAndClose(connection, .workloadReset, isReset: true)
             }
         }
     }
@@ -74,7 +74,7 @@ extension PortProxy {
             if count > 0 {
                 connection.pointee[unsent: reset.isToClient].append(
                     UnsafeRawBufferPointer(rebasing: scratch[..<count]))
-                connection.pointee.count(count, isFromClient: !reset.isToClient)
+                connection.pointee.addToByteCount(count, isFromClient: !reset.isToClient)
             } else if count == 0, Socket.isEOFCleanClose(afterError: reset.error) {
                 shutdown(sink, Int32(SHUT_WR))
             }
@@ -88,7 +88,7 @@ extension PortProxy {
     func closePorts() {
         stopAccepting()
         _ = runSynchronously { [self] in
-            datagrams.endAll()
+            datagrams.closeAllAssociations()
             for index in listeners.indices where listeners[index].descriptor >= 0 {
                 if listeners[index].isStream {
                     shutdown(listeners[index].descriptor, Int32(SHUT_RDWR))
@@ -101,10 +101,10 @@ extension PortProxy {
     }
 
     /// Closes the connections whose clients have been sent all data, and returns the backlog of the rest.
-    func finishDelivered() -> DrainBacklog {
+    func closeDrainedConnections() -> DrainBacklog {
         let backlog: DrainBacklog? = runSynchronously { [self] in
             var backlog = DrainBacklog()
-            forEachConnection { backlog += finishIfDelivered($0) }
+            forEachConnection { backlog += closeIfDrained($0) }
             return backlog
         }
         // If the thread doesn't respond, assume that it still holds data.
@@ -113,17 +113,17 @@ extension PortProxy {
 
     /// Resets and reports all remaining connections.
     func resetAll() {
-        _ = runSynchronously { [self] in forEachConnection { end($0, .shutdown, isReset: true) } }
+        _ = runSynchronously { [self] in forEachConnection { reportAndClose($0, .shutdown, isReset: true) } }
     }
 
-    private func finishIfDelivered(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
+    private func closeIfDrained(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
         guard connection.pointee.hasReachedProgram else {
-            drop(connection, isReset: true)
+            closeWithoutReport(connection, isReset: true)
             return DrainBacklog()
         }
         let isOpen: Bool = connection.pointee.stage == .open
         // Read once more, because the program's FIN may have arrived after the last epoll events.
-        if isOpen { _ = forwardInput(connection, isFromClient: false, isToTheEnd: true) }
+        if isOpen { _ = forwardInput(connection, isFromClient: false, readsUntilEmpty: true) }
         guard connection.pointee.number != 0 else { return DrainBacklog() }
         let hasEnded: Bool = connection.pointee.hasWorkloadEnded
         let bytes: Int =
@@ -132,7 +132,7 @@ extension PortProxy {
         guard connection.pointee.stage == .open, hasEnded, bytes == 0 else {
             return DrainBacklog(connections: 1, bytes: bytes)
         }
-        end(connection, .finished, isReset: false)
+        reportAndClose(connection, .finished, isReset: false)
         return DrainBacklog()
     }
 }

@@ -7,7 +7,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct PortProxyHTTP: Sendable {
+struct PortProxyHTTPInterface: Sendable {
     enum Event: Sendable {
         /// A client has connected to an HTTP port. The receiver takes ownership of `socket` (one end of a loopback pair) and `program`.
         case connected(UInt64, client: Endpoint, target: UInt16, socket: Int32, program: Int32)
@@ -16,7 +16,7 @@ struct PortProxyHTTP: Sendable {
 
     /// The program's HTTP ports.
     let targets: Set<UInt16>
-    let pairs: LoopbackPairs?
+    let pairs: LoopbackSocketPairFactory?
     let report: @Sendable (Event) -> Void
 }
 
@@ -30,7 +30,7 @@ extension PortProxy {
                 ?? publication(of: connection)?.target
         else { return false }
         guard http.targets.contains(target) else { return true }
-        guard let pair = http.pairs?.make() else { return false }
+        guard let pair = http.pairs?.makeSocketPair() else { return false }
         guard Int(pair.caller) < descriptorsMaximum else {
             [pair.caller, pair.inspected].forEach(Socket.abort)
             return false
@@ -48,10 +48,12 @@ extension PortProxy {
     }
 
     /// Resets a client whose request is no longer authorized. Called on the event loop.
-    func revoke(_ number: UInt64) { post { [self] in revoked.insert(number) } }
+    func revokeConnection(number: UInt64) { post { [self] in revoked.insert(number) } }
 
-    func resetRevoked() {
-        forEachConnection { if revoked.contains($0.pointee.number) { end($0, .policy, isReset: true) } }
+    func resetRevokedConnections() {
+        forEachConnection {
+            if revoked.contains($0.pointee.number) { reportAndClose($0, .policy, isReset: true) }
+        }
         revoked = []
     }
 }

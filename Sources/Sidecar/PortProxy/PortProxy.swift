@@ -50,7 +50,7 @@ final class PortProxy: @unchecked Sendable {
     private var inbox: [() -> Void] = []
     private let epoch = Atomic<UInt64>(0)
     private let pipe: (Int32, Int32)
-    private let tell: @Sendable ([PortProxyReport], [PortProxyArrival]) -> Void
+    private let tell: @Sendable ([OutsideClientReport], [ForwardedClientConnection]) -> Void
     let log: @Sendable (String) -> Void
     let connectionsMaximum: Int
 
@@ -62,8 +62,8 @@ final class PortProxy: @unchecked Sendable {
     /// Whether the program is mesh's HTTPS site server, which receives datagrams at `PortProxyAddress` and on its loopback.
     let servesSites: Bool
     /// The interface to the HTTP process, or nil if the workload has no HTTP port.
-    let http: PortProxyHTTP?
-    /// The numbers of the connections that `resetRevoked` will reset.
+    let http: PortProxyHTTPInterface?
+    /// The numbers of the connections that `resetRevokedConnections` will reset.
     var revoked: Set<UInt64> = []
     var rules = PortProxyRules()
     private var seenEpoch: UInt64 = 0
@@ -71,8 +71,8 @@ final class PortProxy: @unchecked Sendable {
     /// Whether accepting has stopped permanently, because the listeners now belong to the next sidecar.
     private var hasStopped = false
     let substitutes: SharedSubstituteAddresses
-    var reports: [PortProxyReport] = []
-    var arrivals: [PortProxyArrival] = []
+    var reports: [OutsideClientReport] = []
+    var arrivals: [ForwardedClientConnection] = []
     /// The time until which refused connections are retried, because the program may still be starting.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
@@ -89,21 +89,22 @@ final class PortProxy: @unchecked Sendable {
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// The clients that were refused since the rules last changed. They are remembered so that each refusal is recorded only once.
     var refused: Set<IPAddress> = []
-    lazy var datagrams = PortProxyDatagrams(self)
+    lazy var datagrams = PortProxyUDPForwarder(self)
     let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: PortProxy.scratchBytes, alignment: 64)
 
     static let scratchBytes = 128 << 10
     /// The epoll event mask for a connection: EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLET and urgent data.
-    static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31 | SocketEvents.urgent
+    static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31 | SocketEventDispatcher.urgent
     /// The epoll events after which a short read doesn't mean that the socket is drained.
-    static let readsUntilEmpty: UInt32 = SocketEvents.ended | SocketEvents.urgent
+    static let readsUntilEmpty: UInt32 = SocketEventDispatcher.ended | SocketEventDispatcher.urgent
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false, http: PortProxyHTTP? = nil,
+        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false,
+        http: PortProxyHTTPInterface? = nil,
         substitutes: SharedSubstituteAddresses,
         descriptorsMaximum: Int,
         log: @escaping @Sendable (String) -> Void,
-        report: @escaping @Sendable ([PortProxyReport], [PortProxyArrival]) -> Void
+        report: @escaping @Sendable ([OutsideClientReport], [ForwardedClientConnection]) -> Void
     ) throws(SystemError) {
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
@@ -159,12 +160,12 @@ final class PortProxy: @unchecked Sendable {
     func setStartupDeadline(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
 
     /// Returns a report for each client that is currently connected to the local program.
-    func connectedClients() -> [PortProxyReport] {
-        let reports: [PortProxyReport]? = runSynchronously { [self] in
-            var clients: [PortProxyReport] = []
+    func connectedClients() -> [OutsideClientReport] {
+        let reports: [OutsideClientReport]? = runSynchronously { [self] in
+            var clients: [OutsideClientReport] = []
             forEachConnection { connection in
                 guard connection.pointee.hasReachedProgram else { return }
-                clients.append(report(.opened, connection, since: MonotonicTime.current()))
+                clients.append(makeReport(.opened, connection, now: MonotonicTime.current()))
             }
             return clients + datagrams.reports
         }
@@ -232,7 +233,7 @@ final class PortProxy: @unchecked Sendable {
         var work: [() -> Void] = []
         lock.withLock { swap(&work, &inbox) }
         for item in work { item() }
-        if !revoked.isEmpty { resetRevoked() }
+        if !revoked.isEmpty { resetRevokedConnections() }
     }
 
     func handle(_ readiness: mesh_readiness) {
@@ -245,7 +246,11 @@ final class PortProxy: @unchecked Sendable {
             return handleSocketEvent(connection, descriptor, readiness.events)
         }
         if let index = listeners.firstIndex(where: { $0.descriptor == descriptor && $0.isOpen }) {
-            if listeners[index].isStream { accept(index) } else { datagrams.receive(index) }
+            if listeners[index].isStream {
+                acceptClients(onListenerAt: index)
+            } else {
+                datagrams.receiveDatagrams(onListenerAt: index)
+            }
         } else {
             datagrams.forwardReplies(descriptor, hasError: readiness.events & UInt32(MESH_READY_ERR) != 0)
         }
@@ -288,10 +293,10 @@ final class PortProxy: @unchecked Sendable {
         }
         for index in listeners.indices { setListening(index, listeners[index].entry != nil) }
         forEachConnection { connection in
-            let decision = decision(of: connection)
+            let decision = accessDecision(for: connection)
             guard !decision.isAllowed else { return }
             http?.report(.cut(connection.pointee.number))
-            end(connection, decision.reason, isReset: true)
+            reportAndClose(connection, decision.reason, isReset: true)
         }
         datagrams.reauthorizeClients()
     }
@@ -314,11 +319,11 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    func decision(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
+    func accessDecision(for connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
         // Until the PROXY header identifies the real client, only the port's overall decision applies.
         if connection.pointee.stage == .awaitingHeader { return rules.entries[entry].decision }
-        return rules.decision(entry, client: connection.pointee.source.address)
+        return rules.clientAdmissionDecision(entryIndex: entry, client: connection.pointee.source.address)
     }
 
     /// Performs the work that no epoll event triggers: queued transfers, connection retries and timeouts.
@@ -327,11 +332,13 @@ final class PortProxy: @unchecked Sendable {
         again.removeAll(keepingCapacity: true)
         for (connection, number, isFromClient) in moves where connection.pointee.number == number {
             connection.pointee[isQueued: isFromClient] = false
-            _ = forwardInput(connection, isFromClient: isFromClient, isToTheEnd: true)
+            _ = forwardInput(connection, isFromClient: isFromClient, readsUntilEmpty: true)
         }
         let dials = waiting
         waiting.removeAll(keepingCapacity: true)
-        for (connection, number) in dials where connection.pointee.number == number { dial(connection) }
+        for (connection, number) in dials where connection.pointee.number == number {
+            connectToWorkload(connection)
+        }
         let now = MonotonicTime.current()
         if !awaitingHeader.isEmpty {
             awaitingHeader.removeAll { connection, number in
@@ -340,23 +347,25 @@ final class PortProxy: @unchecked Sendable {
                 }
                 guard now - connection.pointee.since > .seconds(10) else { return false }
                 queueReport(.refused(.idle), connection, rule: "accept-proxy: it said nothing for 10 s")
-                drop(connection, isReset: true)
+                closeWithoutReport(connection, isReset: true)
                 return true
             }
         }
-        if !resets.isEmpty { continueResets(at: now) }
-        datagrams.sweep(at: now)
+        if !resets.isEmpty { advancePendingResets(at: now) }
+        datagrams.expireIdleAssociations(at: now)
         resumeAccepting()
     }
 
     // MARK: Closing and reporting
 
-    func end(_ connection: UnsafeMutablePointer<PortProxyConnection>, _ reason: CloseReason, isReset: Bool) {
+    func reportAndClose(
+        _ connection: UnsafeMutablePointer<PortProxyConnection>, _ reason: CloseReason, isReset: Bool
+    ) {
         if connection.pointee.hasReachedProgram { queueReport(.closed(reason), connection) }
-        drop(connection, isReset: isReset)
+        closeWithoutReport(connection, isReset: isReset)
     }
 
-    func drop(_ connection: UnsafeMutablePointer<PortProxyConnection>, isReset: Bool) {
+    func closeWithoutReport(_ connection: UnsafeMutablePointer<PortProxyConnection>, isReset: Bool) {
         for socket in [connection.pointee.client, connection.pointee.workload] where socket >= 0 {
             byDescriptor[Int(socket)] = nil
             if isReset { Socket.abort(socket) } else { close(socket) }
@@ -369,22 +378,22 @@ final class PortProxy: @unchecked Sendable {
     }
 
     func queueReport(
-        _ event: PortProxyReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
+        _ event: OutsideClientReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil
     ) {
         reports.append(
-            report(event, connection, rule: rule, since: event == .opened ? nil : MonotonicTime.current()))
+            makeReport(event, connection, rule: rule, now: event == .opened ? nil : MonotonicTime.current()))
     }
 
     /// Returns a report about a connection. `now` is used to compute its duration, and is nil if it has just opened.
-    private func report(
-        _ event: PortProxyReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
+    private func makeReport(
+        _ event: OutsideClientReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil,
-        since now: MonotonicTime?
-    ) -> PortProxyReport {
-        PortProxyReport(
-            event, client: connection.pointee.source, port: ServicePort(target(of: connection), .tcp),
-            rule: rule ?? decision(of: connection).rule, sent: connection.pointee.sent,
+        now: MonotonicTime?
+    ) -> OutsideClientReport {
+        OutsideClientReport(
+            event, client: connection.pointee.source, port: ServicePort(targetPort(of: connection), .tcp),
+            rule: rule ?? accessDecision(for: connection).rule, sent: connection.pointee.sent,
             received: connection.pointee.received,
             milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0,
             callee: publication(of: connection)?.callee)

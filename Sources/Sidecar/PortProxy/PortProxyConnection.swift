@@ -50,7 +50,7 @@ struct PortProxyConnection {
 
     var hasReachedProgram: Bool { stage == .open || stage == .resetting }
 
-    mutating func count(_ bytes: Int, isFromClient: Bool) {
+    mutating func addToByteCount(_ bytes: Int, isFromClient: Bool) {
         if isFromClient { received &+= UInt64(bytes) } else { sent &+= UInt64(bytes) }
     }
 
@@ -83,7 +83,7 @@ final class PortConnectionCount: Sendable {
 }
 
 /// A client's connection that the port proxy passes to the event loop, because it is forwarded to another workload.
-struct PortProxyArrival: Sendable {
+struct ForwardedClientConnection: Sendable {
     let socket: Int32
     let client: Endpoint
     let line: PortPublication

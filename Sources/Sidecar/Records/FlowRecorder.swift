@@ -9,7 +9,7 @@ import Workloads
 
 /// Passes flow records to the record file, the metrics and the span exporter.
 final class FlowRecorder {
-    let writer: RecordWriter
+    let writer: FlowRecordWriter
     private(set) var metrics = FlowMetrics()
     /// The exporter of trace spans, or nil if no collector is configured.
     private(set) var spans: SpanExporter?
@@ -17,7 +17,7 @@ final class FlowRecorder {
     private let instance: InstanceID
     private let loop: any EventLoop
     private let logger: Logger
-    /// The handler set by `watchPressure`, through which the record writer's thread reports backpressure.
+    /// The handler set by `setBackpressureHandler`, through which the record writer's thread reports backpressure.
     private let onPressure: NIOLoopBoundBox<((Bool) -> Void)?>
 
     init(
@@ -31,13 +31,13 @@ final class FlowRecorder {
         self.logger = logger
         let handler = NIOLoopBoundBox<((Bool) -> Void)?>.makeEmptyBox(eventLoop: loop)
         onPressure = handler
-        writer = RecordWriter(
+        writer = FlowRecordWriter(
             path: paths.recordsFile(configuration.workload, launch.instance),
             fileBytes: configuration.recordBound.fileBytes,
-            sweeper: RecordSweeper(
+            sweeper: FlowRecordSweeper(
                 paths: paths, workload: configuration.workload, instance: launch.instance,
                 bound: configuration.recordBound, rights: configuration.accessRules),
-            signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
+            signer: FlowLogSigner(instance: launch.instance, incarnation: launch.incarnation),
             warn: { logger.error("\($0)") },
             pressed: { isPressed in
                 loop.execute { handler.value?(isPressed) }
@@ -45,18 +45,18 @@ final class FlowRecorder {
     }
 
     /// Starts, reconfigures or stops the span exporter.
-    func configureSpans(for configuration: WorkloadConfiguration) {
+    func configureSpanExporter(for configuration: WorkloadConfiguration) {
         let wanted = configuration.telemetry
         guard wanted != spans?.endpoint else { return }
         spans = wanted.map { endpoint in
-            let source = SpanSource(
+            let source = SpanEmitter(
                 workload: workload, version: configuration.effectiveVersion, instance: instance)
             return SpanExporter(endpoint, source: source, on: loop) { [logger] in logger.warning("\($0)") }
         }
     }
 
     /// Calls `handler` on the event loop when the record writer falls behind or recovers.
-    func watchPressure(_ handler: @escaping (Bool) -> Void) { onPressure.value = handler }
+    func setBackpressureHandler(_ handler: @escaping (Bool) -> Void) { onPressure.value = handler }
 
     func append(_ record: FlowRecord) {
         metrics.record(record)

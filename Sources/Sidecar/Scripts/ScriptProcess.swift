@@ -19,7 +19,7 @@ enum ScriptProcess {
         signal(SIGPIPE, SIG_IGN)
         _ = mesh_close_range(UInt32(channel) + 1, .max)
         let missing = mesh_lua_load().map { String(cString: $0) }
-        if let reason = missing ?? confine() {
+        if let reason = missing ?? enterSandbox() {
             mesh_lua_refuse(channel, reason)
             return 125
         }
@@ -27,7 +27,7 @@ enum ScriptProcess {
     }
 
     /// Enters the sandbox: an empty root, no privileges, limited memory and few system calls. Returns an error message on failure.
-    private static func confine() -> String? {
+    private static func enterSandbox() -> String? {
         var listener: Int32 = -1
         var step: UnsafePointer<CChar>?
         // The descriptor limit leaves one spare, which Landlock needs while its rules are applied.
@@ -42,14 +42,14 @@ enum ScriptProcess {
         guard setrlimit(__rlimit_resource_t(RLIMIT_AS.rawValue), &memory) == 0 else {
             return "cannot limit the memory of scripts: \(SystemError("setrlimit"))"
         }
-        return Confinement.enterAsScripts().first.map { "cannot sandbox scripts: \($0)" }
+        return Confinement.applyScriptProcessSandbox().first.map { "cannot sandbox scripts: \($0)" }
     }
 }
 
 extension Confinement {
     package static let scriptsCalls = SystemCalls.scripts
 
-    package static func enterAsScripts() -> [SystemError] {
+    package static func applyScriptProcessSandbox() -> [SystemError] {
         confineProcess(keepingCapabilities: 0, allowing: scriptsCalls)
     }
 }

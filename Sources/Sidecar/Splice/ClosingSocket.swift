@@ -21,7 +21,7 @@ import Transport
 
 final class ClosingSocket {
     /// The part of a stream that a socket still has to deliver.
-    struct Remainder {
+    struct RemainingData {
         var bytes: [ByteBuffer]
         /// Whether the sender's FIN follows the bytes.
         var hasEnd: Bool
@@ -34,11 +34,11 @@ final class ClosingSocket {
     /// Called once, when the socket is closed, with the number of bytes that were dropped because delivery stalled.
     var completion: (_ lostBytes: Int) -> Void = { _ in }
 
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     private let stack: StackConnection?
     /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
-    private var remainder: Remainder
+    private var remainder: RemainingData
     private var isFinished: Bool
     private var deadline: ProgressDeadline
     private var isStarted = false
@@ -50,8 +50,8 @@ final class ClosingSocket {
     ///   - isFinished: whether the socket has already sent its FIN.
     ///   - stack: the user-space stack's connection that the socket leads to, if any.
     init(
-        _ socket: Int32, _ remainder: Remainder, isFinished: Bool, stack: StackConnection? = nil,
-        events: SocketEvents
+        _ socket: Int32, _ remainder: RemainingData, isFinished: Bool, stack: StackConnection? = nil,
+        events: SocketEventDispatcher
     ) {
         self.socket = socket
         self.remainder = remainder
@@ -61,7 +61,7 @@ final class ClosingSocket {
         let now = MonotonicTime.current()
         deadline =
             remainder.isReset
-            ? .beforeReset(at: now)
+            ? .forDataBeforeReset(at: now)
             : ProgressDeadline(stall: Limits.orphanStallTimeout, limit: Limits.drainTimeout, at: now)
     }
 
@@ -69,7 +69,7 @@ final class ClosingSocket {
     func start() {
         guard !isStarted else { return }
         isStarted = true
-        step()
+        advanceDelivery()
     }
 
     var undeliveredByteCount: Int { remainder.bytes.reduce(queuedByteCount) { $0 + $1.readableBytes } }
@@ -82,37 +82,37 @@ final class ClosingSocket {
         socket = -1
     }
 
-    private func step() {
+    private func advanceDelivery() {
         guard socket >= 0 else { return }
-        guard isAllowed(), write(), !Socket.hasFailed(socket) else {
+        guard isAllowed(), writeRemainingData(), !Socket.hasFailed(socket) else {
             abort()
             return completion(0)
         }
         let now = MonotonicTime.current()
         if !remainder.isReset, Socket.unreadByteCount(of: socket) > 0 {
             remainder.isReset = true
-            deadline = .beforeReset(at: now)
+            deadline = .forDataBeforeReset(at: now)
         }
         let left: Int = undeliveredByteCount
         if left == 0 {
             close()
-        } else if deadline.check(left, at: now) != nil {
+        } else if deadline.checkExpiry(remainingWork: left, at: now) != nil {
             abort()
         } else {
-            return events.schedule(after: deadline.nextCheckDelay(at: now)) { [self] in step() }
+            return events.schedule(after: deadline.nextCheckDelay(at: now)) { [self] in advanceDelivery() }
         }
         completion(left)
     }
 
     /// Writes as much of the remaining data as possible, then the FIN. Returns false if the connection has failed.
-    private func write() -> Bool {
+    private func writeRemainingData() -> Bool {
         while !remainder.bytes.isEmpty {
-            let count: Int = SocketEvents.send(&remainder.bytes, to: socket, isLast: false)
+            let count: Int = SocketEventDispatcher.send(&remainder.bytes, to: socket, isLast: false)
             if count <= 0 { return count == 0 }
         }
         guard remainder.hasEnd, !isFinished else { return true }
         isFinished = true
-        stack?.finish()
+        stack?.forwardEOFAsFIN()
         Socket.shutDownWriting(socket)
         return true
     }
@@ -127,7 +127,7 @@ final class ClosingSocket {
 
     private func close() {
         if remainder.isReset {
-            stack?.resetAfterData()
+            stack?.sendResetAfterPendingData()
             Socket.setResetOnClose(socket)
         }
         Glibc.close(socket)
@@ -135,7 +135,7 @@ final class ClosingSocket {
     }
 }
 
-extension ClosingSocket.Remainder {
+extension ClosingSocket.RemainingData {
     /// Returns nil if a stream that closed for `reason` must be reset immediately, without delivering `bytes`.
     init?(_ bytes: [ByteBuffer], hasEnd: Bool, after reason: CloseReason) {
         guard reason.allowsDelivery, hasEnd || reason == .workloadReset else { return nil }

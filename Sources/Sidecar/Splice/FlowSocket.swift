@@ -34,7 +34,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     /// its bytes or reset it afterwards.
     var isLendable = true
     private unowned let owner: any FlowOwner
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
 
@@ -75,7 +75,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     /// Creates a flow that takes ownership of `socket`, which must be connected, non-blocking and set to reset on close.
     init(
-        _ socket: Int32, handle: FlowHandle, owner: any FlowOwner, events: SocketEvents,
+        _ socket: Int32, handle: FlowHandle, owner: any FlowOwner, events: SocketEventDispatcher,
         isOutbound: Bool = true
     ) {
         self.socket = socket
@@ -90,10 +90,10 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     deinit { if socket >= 0 { close(socket) } }
 
-    /// Starts polling the socket. Call this once, after `join` if the flow's stream is available immediately.
+    /// Starts polling the socket. Call this once, after `attachToStream` if the flow's stream is available immediately.
     func startWatching() {
         guard socket >= 0 else { return }
-        isWatched = events.watch(socket, for: self, room: watchesRoom)
+        isWatched = events.watchEdgeTriggered(socket, for: self, includingWritability: watchesRoom)
         if !isWatched { resetStream() }
     }
 
@@ -104,21 +104,21 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     }
 
     /// Gives up ownership of the socket and returns it. The flow ends without being reported.
-    func release() -> Int32 {
+    func releaseSocket() -> Int32 {
         if isWatched { events.unwatch(socket) }
         isOver = true
         defer { socket = -1 }
         return socket
     }
 
-    func join(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
-        if wasResetByWorkload { resetDeadline = .beforeReset(at: .current()) }
+        if wasResetByWorkload { resetDeadline = .forDataBeforeReset(at: .current()) }
         let first = preface
         preface = []
-        if first.isEmpty || link.write(ByteBuffer(bytes: first), on: stream) { becameSendable() }
+        if first.isEmpty || link.write(ByteBuffer(bytes: first), on: stream) { streamDidBecomeWritable() }
     }
 
     func cut(_ reason: CloseReason) {
@@ -131,18 +131,22 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     func handleEvents(_ events: UInt32) {
         guard socket >= 0, !isOver else { return }
-        if events & SocketEvents.output != 0, isAwaitingRoom {
+        if events & SocketEventDispatcher.output != 0, isAwaitingRoom {
             isAwaitingRoom = false
             flush()
         }
-        if events & ~SocketEvents.output != 0 { hasInput = true }
-        if events & (SocketEvents.ended | SocketEvents.urgent) != 0 { readsUntilEmpty = true }
-        if events & SocketEvents.failed != 0, socket >= 0, Socket.hasFailed(socket) { handleWorkloadReset() }
-        pump()
+        if events & ~SocketEventDispatcher.output != 0 { hasInput = true }
+        if events & (SocketEventDispatcher.ended | SocketEventDispatcher.urgent) != 0 {
+            readsUntilEmpty = true
+        }
+        if events & SocketEventDispatcher.failed != 0, socket >= 0, Socket.hasFailed(socket) {
+            handleWorkloadReset()
+        }
+        forwardInputToPeer()
     }
 
     /// Handles the user-space stack's report of the workload's FIN (`isClean`) or reset. A reset may follow a FIN.
-    func handleStackClose(isClean: Bool) {
+    func handleUserSpaceStackClose(isClean: Bool) {
         guard !isOver else { return }
         if isStackEndClean == nil { isStackEndClean = isClean }
         if isAwaitingStack { handleInputEnd(isClean: isClean) }
@@ -150,12 +154,12 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     }
 
     /// Reads from the socket and writes to the link, while there is input and the link has room.
-    private func pump() {
+    private func forwardInputToPeer() {
         var rounds = 0
         while hasInput, isLinkReady, !isInputOver, socket >= 0 {
             // Yield after a few rounds, so that a busy socket can't starve the others.
             guard rounds < FlowSocket.roundsAtOnce else {
-                return events.rearm(socket, room: watchesRoom)
+                return events.rearm(socket, includingWritability: watchesRoom)
             }
             rounds += 1
             switch events.read(socket, atMost: PeerLink.writeBytes) {
@@ -181,12 +185,12 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             guard !isAwaitingStack else { return }
             isAwaitingStack = true
             return events.schedule(after: Limits.endAnnouncementTimeout) { [weak self] in
-                if self?.isStackEndClean == nil { self?.handleStackClose(isClean: false) }
+                if self?.isStackEndClean == nil { self?.handleUserSpaceStackClose(isClean: false) }
             }
         }
         isAwaitingStack = false
         isInputOver = true
-        if isClean { link?.finish(stream) }
+        if isClean { link?.finishStream(stream) }
         if !isClean { handleWorkloadReset() }
         if wasResetByWorkload { resetIfDelivered() } else { endIfFinished() }
     }
@@ -195,24 +199,25 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     private func handleWorkloadReset() {
         guard !isOver, !wasResetByWorkload else { return }
-        resetDeadline = .beforeReset(at: .current())
+        resetDeadline = .forDataBeforeReset(at: .current())
         output = []
         hasInput = true
         readsUntilEmpty = true
-        pump()
-        watchReset()
+        forwardInputToPeer()
+        pollPendingReset()
     }
 
-    private func watchReset() {
+    private func pollPendingReset() {
         resetIfDelivered()
         guard !isOver else { return }
         let now = MonotonicTime.current()
         // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
-        guard link == nil || resetDeadline?.check(undeliveredByteCount, at: now) == nil else {
+        guard link == nil || resetDeadline?.checkExpiry(remainingWork: undeliveredByteCount, at: now) == nil
+        else {
             return resetStream()
         }
         events.schedule(after: resetDeadline?.nextCheckDelay(at: now) ?? .milliseconds(10)) { [weak self] in
-            self?.watchReset()
+            self?.pollPendingReset()
         }
     }
 
@@ -224,7 +229,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     }
 
     private func resetStream() {
-        link?.reset(stream, .workloadReset)
+        link?.resetStream(stream, .workloadReset)
         end(.workloadReset)
         abortSocket()
     }
@@ -234,14 +239,15 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     var undeliveredByteCount: Int {
         let unread: Int = isInputOver || socket < 0 ? 0 : Socket.unreadByteCount(of: socket)
         guard let link else { return unread }
-        return unread + (link.isAccepted(stream) ? link.queuedByteCount(on: stream) : readByteCount)
+        return unread + (link.isStreamAccepted(stream) ? link.queuedByteCount(on: stream) : readByteCount)
     }
 
-    func finishIfDelivered() -> Bool {
-        guard isInputOver, !wasResetByWorkload, let link, link.finishesStreams, link.isAccepted(stream) else {
+    func closeIfFullyDelivered() -> Bool {
+        guard isInputOver, !wasResetByWorkload, let link, link.finishesStreams, link.isStreamAccepted(stream)
+        else {
             return false
         }
-        link.reset(stream, .finished)
+        link.resetStream(stream, .finished)
         end(.finished)
         abortSocket()
         return true
@@ -249,10 +255,10 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     // MARK: Receiving from the peer
 
-    func becameSendable() {
+    func streamDidBecomeWritable() {
         guard link != nil, !isOver else { return }
         isLinkReady = true
-        pump()
+        forwardInputToPeer()
     }
 
     func receive(_ bytes: ByteBuffer) {
@@ -262,14 +268,14 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         output.append(bytes)
     }
 
-    func receiveComplete() { if !isAwaitingRoom { flush() } }
+    func receivedBatchDidEnd() { if !isAwaitingRoom { flush() } }
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
 
     func receiveEndOfStream() {
         guard !isOver else { return }
         peerEnded = true
-        receiveComplete()
+        receivedBatchDidEnd()
     }
 
     func receiveReset(_ reason: CloseReason) {
@@ -285,7 +291,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard socket >= 0, !isOver, !wasResetByWorkload else { return }
         var sent = 0
         while !output.isEmpty {
-            let count = SocketEvents.send(&output, to: socket, isLast: peerEnded)
+            let count = SocketEventDispatcher.send(&output, to: socket, isLast: peerEnded)
             if count < 0 {
                 writeError = errno
                 return handleWorkloadReset()
@@ -293,21 +299,21 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             if count == 0 { break }
             sent += count
         }
-        if sent > 0 { link?.reportConsumed(sent, on: stream) }
-        if output.isEmpty { endOutputIfDue() } else { waitUntilWritable() }
+        if sent > 0 { link?.reportConsumedBytes(sent, on: stream) }
+        if output.isEmpty { forwardPeerFINIfReady() } else { waitUntilWritable() }
     }
 
     private func waitUntilWritable() {
         isAwaitingRoom = true
         guard !watchesRoom else { return }
         watchesRoom = true
-        if isWatched { events.rearm(socket, room: true) }
+        if isWatched { events.rearm(socket, includingWritability: true) }
     }
 
-    private func endOutputIfDue() {
+    private func forwardPeerFINIfReady() {
         guard peerEnded, !isOutputShut, !isOver else { return }
         isOutputShut = true
-        if let stack { stack.finish() } else { Socket.setResetOnClose(socket, false) }
+        if let stack { stack.forwardEOFAsFIN() } else { Socket.setResetOnClose(socket, false) }
         // Skip the shutdown if the workload has also finished, because the close that follows sends the FIN.
         if !isInputOver { shutdown(socket, Int32(SHUT_WR)) }
         endIfFinished()
@@ -334,7 +340,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func closeSocket(after reason: CloseReason) {
         guard socket >= 0 else { return }
         guard !wasResetByWorkload,
-            let remainder = ClosingSocket.Remainder(output, hasEnd: peerEnded, after: reason)
+            let remainder = ClosingSocket.RemainingData(output, hasEnd: peerEnded, after: reason)
         else {
             return abortSocket()
         }
@@ -342,7 +348,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         let closing = ClosingSocket(socket, remainder, isFinished: isOutputShut, stack: stack, events: events)
         socket = -1
         output = []
-        owner.finish(closing, of: handle)
+        owner.deliverRemainingData(closing, of: handle)
     }
 
     /// Resets the socket, so that unsent data is dropped and the workload gets ECONNRESET.

@@ -41,23 +41,24 @@ final class SocketRelay {
 
         /// Whether a FIN follows the socket's last bytes.
         fileprivate var hasShutDown: Bool {
-            let events = Poll.pendingEvents(of: Poll.Source(descriptor, events: Int32(SocketEvents.ended)))
+            let events = Poll.pendingEvents(
+                of: Poll.Source(descriptor, events: Int32(SocketEventDispatcher.ended)))
             return events != 0 && events & POLLERR == 0
         }
 
-        func handleEvents(_ events: UInt32) { relay.ready(self, events) }
+        func handleEvents(_ events: UInt32) { relay.handleReadiness(self, events) }
     }
 
     let caller = Side()
     let callee = Side()
     /// The delegate, which owns the relay and must call `close` before releasing it.
     unowned var delegate: (any SocketRelayDelegate)!
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     private var isMoving = true
 
     /// Creates a relay that takes ownership of the callee's socket. Both sockets must be connected, non-blocking and set to reset
     /// on close.
-    init(callee socket: Int32, events: SocketEvents) {
+    init(callee socket: Int32, events: SocketEventDispatcher) {
         self.events = events
         callee.descriptor = socket
         callee.relay = self
@@ -68,9 +69,10 @@ final class SocketRelay {
         caller.descriptor = socket
         // Assume that input is waiting, because a client usually sends first and its data arrives with the connection.
         caller.hasInput = true
-        pump(caller, callee)
+        forwardData(caller, callee)
         for side in [caller, callee] where isMoving {
-            side.isWatched = events.watch(side.descriptor, for: side, room: side.watchesRoom)
+            side.isWatched = events.watchEdgeTriggered(
+                side.descriptor, for: side, includingWritability: side.watchesRoom)
             if !side.isWatched { fail(side, errno) }
         }
     }
@@ -79,38 +81,42 @@ final class SocketRelay {
 
     // MARK: Forwarding data
 
-    private func ready(_ from: Side, _ happened: UInt32) {
+    private func handleReadiness(_ from: Side, _ happened: UInt32) {
         guard isMoving else { return }
         // Retain the delegate, because it may end its flow and be released during any callback.
         let owner: any SocketRelayDelegate = delegate
         defer { withExtendedLifetime(owner) {} }
         let to: Side = other(than: from)
-        if happened & SocketEvents.failed != 0, Socket.hasFailed(from.descriptor) { return fail(from, 0) }
-        if happened & SocketEvents.output != 0, !from.unsent.isEmpty {
+        if happened & SocketEventDispatcher.failed != 0, Socket.hasFailed(from.descriptor) {
+            return fail(from, 0)
+        }
+        if happened & SocketEventDispatcher.output != 0, !from.unsent.isEmpty {
             guard from.unsent.send(to: from.descriptor) else { return fail(from, errno) }
             // Resume reading from the other side, which was paused while this buffer was full.
-            if from.unsent.isEmpty { pump(to, from) }
+            if from.unsent.isEmpty { forwardData(to, from) }
         }
-        if happened & ~SocketEvents.output != 0 { from.hasInput = true }
-        if happened & (SocketEvents.ended | SocketEvents.urgent) != 0 { from.readsUntilEmpty = true }
-        pump(from, to)
+        if happened & ~SocketEventDispatcher.output != 0 { from.hasInput = true }
+        if happened & (SocketEventDispatcher.ended | SocketEventDispatcher.urgent) != 0 {
+            from.readsUntilEmpty = true
+        }
+        forwardData(from, to)
     }
 
     /// Forwards data from one side to the other, while there is input and the destination accepts it.
-    private func pump(_ from: Side, _ to: Side) {
+    private func forwardData(_ from: Side, _ to: Side) {
         let room = events.scratch
         var passed = 0
         while from.hasInput, !from.hasEnded, to.unsent.isEmpty, isMoving {
             // Yield, so that a busy socket can't starve the others. If the socket isn't registered with epoll yet, registering it
             // will report the remaining input.
-            guard passed < SocketEvents.turnBytes else {
-                if from.isWatched { events.rearm(from.descriptor, room: from.watchesRoom) }
+            guard passed < SocketEventDispatcher.turnBytes else {
+                if from.isWatched { events.rearm(from.descriptor, includingWritability: from.watchesRoom) }
                 return
             }
             let count = recv(from.descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT))
             if count > 0 {
                 passed += count
-                events.noteRead(count)
+                events.recordBytesRead(count)
                 if count < room.count, !from.readsUntilEmpty { from.hasInput = false }
                 guard delegate.relay(admits: count, from: from) else { return stop() }
                 let isLast = from.readsUntilEmpty && count < room.count && from.hasShutDown
@@ -130,14 +136,14 @@ final class SocketRelay {
     /// Writes `bytes` to `side`, buffering what doesn't fit. If `isLast` is true, a FIN follows immediately and is sent in the
     /// same packet.
     private func writeOrBuffer(_ bytes: UnsafeRawBufferPointer, to side: Side, isLast: Bool) {
-        let flags = SocketEvents.sendFlags(isLast: isLast)
+        let flags = SocketEventDispatcher.sendFlags(isLast: isLast)
         let sent = send(side.descriptor, bytes.baseAddress, bytes.count, flags)
         guard sent < bytes.count else { return }
         guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return fail(side, errno) }
         side.unsent.append(UnsafeRawBufferPointer(rebasing: bytes[max(0, sent)...]))
         guard !side.watchesRoom else { return }
         side.watchesRoom = true
-        if side.isWatched { events.rearm(side.descriptor, room: true) }
+        if side.isWatched { events.rearm(side.descriptor, includingWritability: true) }
     }
 
     // MARK: Closing
@@ -176,7 +182,7 @@ final class SocketRelay {
     ///   - error: the errno that was read from `source`, or 0.
     ///   - isReset: whether to end with a reset even if the stream is complete.
     /// - Returns: the `ClosingSocket`, not yet started, or nil if the delegate rejects the remaining data.
-    func takeRemainder(of source: Side, error: Int32, isReset: Bool) -> ClosingSocket? {
+    func detachRemainingData(of source: Side, error: Int32, isReset: Bool) -> ClosingSocket? {
         stop()
         let sink: Side = other(than: source)
         let rest: (bytes: [UInt8], hasEnd: Bool) =
@@ -185,7 +191,7 @@ final class SocketRelay {
             rest.bytes.isEmpty || delegate.relay(admits: rest.bytes.count, from: source)
         else { return nil }
         let bytes: [ByteBuffer] = [ByteBuffer(bytes: sink.unsent.pending), ByteBuffer(bytes: rest.bytes)]
-        let remainder = ClosingSocket.Remainder(
+        let remainder = ClosingSocket.RemainingData(
             bytes: bytes.filter { $0.readableBytes > 0 }, hasEnd: rest.hasEnd,
             isReset: isReset || !rest.hasEnd)
         defer { sink.descriptor = -1 }

@@ -29,7 +29,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     /// Creates a flow that takes ownership of `socket`, the connection to the callee, which must be non-blocking and set to reset
     /// on close.
     init(
-        _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowOwner, events: SocketEvents
+        _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowOwner,
+        events: SocketEventDispatcher
     ) {
         self.handle = handle
         self.permit = permit
@@ -38,7 +39,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.delegate = self
     }
 
-    func join(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
         self.link = link
         self.stream = stream
     }
@@ -57,7 +58,11 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         // Don't check the permit once the flow is over, because the core has already revoked it. `owner` authorizes the remaining
         // data separately.
         guard !isOver else { return true }
-        if side === relay.caller ? permit.admitReceived(count) : permit.admitSent(count) { return true }
+        if side === relay.caller
+            ? permit.authorizeAndCountReceived(count) : permit.authorizeAndCountSent(count)
+        {
+            return true
+        }
         end(.policy)
         return false
     }
@@ -72,7 +77,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
-        guard let socket = relay.takeRemainder(of: side, error: error, isReset: true) else {
+        guard let socket = relay.detachRemainingData(of: side, error: error, isReset: true) else {
             return end(.workloadReset)
         }
         closing = (socket, isCaller)
@@ -96,7 +101,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         return Socket.unreadByteCount(of: callee.descriptor) + caller.unsent.count + queued
     }
 
-    func finishIfDelivered() -> Bool {
+    func closeIfFullyDelivered() -> Bool {
         guard relay.callee.hasEnded, closing == nil, undeliveredByteCount == 0 else { return false }
         end(.finished)
         return true
@@ -111,7 +116,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         }
         let account = PassedSocketReport(hasCallerEnded: relay.caller.hasEnded, answerLatency: answer)
         link?.send(.account(stream, account))
-        link?.reset(stream, reason)
+        link?.resetStream(stream, reason)
         isOver = true
         link = nil
         owner.flowEnded(self, reason)
@@ -124,7 +129,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         guard !isOver else { return }
         isOver = true
         link = nil
-        if let socket = remainderForCallee(after: reason) { owner.finish(socket, of: handle) }
+        if let socket = remainderForCallee(after: reason) { owner.deliverRemainingData(socket, of: handle) }
         closing.take()?.socket.abort()
         relay.close(isReset: !reason.allowsDelivery)
     }
@@ -135,7 +140,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         guard reason.allowsDelivery else { return nil }
         if let closing { return closing.isCallee ? self.closing.take()?.socket : nil }
         guard relay.caller.descriptor >= 0 else { return nil }
-        return relay.takeRemainder(of: relay.caller, error: 0, isReset: reason == .workloadReset)
+        return relay.detachRemainingData(of: relay.caller, error: 0, isReset: reason == .workloadReset)
     }
 
     // MARK: Receiving from the peer
@@ -143,7 +148,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
     func receiveEndOfStream() {}
-    func becameSendable() {}
+    func streamDidBecomeWritable() {}
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }

@@ -6,15 +6,15 @@ import Transport
 
 /// The transport that carries a flow's stream, such as a session with a peer.
 protocol StreamLink: AnyObject {
-    /// Queues `bytes` on the stream. Returns false if the writer should wait for `becameSendable` before writing more.
+    /// Queues `bytes` on the stream. Returns false if the writer should wait for `streamDidBecomeWritable` before writing more.
     func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool
     func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?)
-    func finish(_ stream: StreamID)
-    func reset(_ stream: StreamID, _ reason: CloseReason)
-    func reportConsumed(_ count: Int, on stream: StreamID)
+    func finishStream(_ stream: StreamID)
+    func resetStream(_ stream: StreamID, _ reason: CloseReason)
+    func reportConsumedBytes(_ count: Int, on stream: StreamID)
     func send(_ frame: ControlFrame)
     /// Returns whether the callee's program has accepted the connection.
-    func isAccepted(_ stream: StreamID) -> Bool
+    func isStreamAccepted(_ stream: StreamID) -> Bool
     /// Returns the number of bytes that were written to the stream but are still queued in the link.
     func queuedByteCount(on stream: StreamID) -> Int
     /// Whether the peer finishes delivering a fully received stream even after this sidecar has exited.
@@ -28,7 +28,7 @@ protocol WorkloadFlow: LocalStreamHandler {
     var handle: FlowHandle { get }
 
     /// Attaches the flow to `stream` of `link`, after which its data may be forwarded. The link checks the flow's permit.
-    func join(_ link: any StreamLink, _ stream: StreamID)
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID)
 
     /// Closes the flow because of this sidecar's decision or a peer's reset, without reporting it to the owner. The workload sees
     /// a reset immediately, unless the reason's `allowsDelivery` is true.
@@ -41,7 +41,7 @@ protocol ConnectionFlow: WorkloadFlow {
     var undeliveredByteCount: Int { get }
 
     /// Closes the flow of an exited program if its data and FIN no longer need this sidecar. Returns whether it did.
-    func finishIfDelivered() -> Bool
+    func closeIfFullyDelivered() -> Bool
 }
 
 /// A UDP flow, which is closed after a period of inactivity.
@@ -60,9 +60,9 @@ protocol FlowOwner: AnyObject {
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason)
 
     /// Starts a `ClosingSocket` that delivers a flow's remaining data. Called before the flow's end is reported, or during `cut`.
-    func finish(_ socket: ClosingSocket, of flow: FlowHandle)
+    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle)
 }
 
 extension FlowOwner {
-    func finish(_ socket: ClosingSocket, of flow: FlowHandle) { socket.start() }
+    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) { socket.start() }
 }

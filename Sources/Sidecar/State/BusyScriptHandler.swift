@@ -16,7 +16,7 @@ final class BusyScriptHandler {
     private static let lookInterval = MonotonicTime.Duration.milliseconds(20)
     private static let reply: [UInt8] = Array("-\(WaitingClients.refusal)\r\n".utf8)
 
-    private let loop: StateLoop
+    private let loop: StateEventLoop
     private let reporter: StateReporter
     private let pulse: StateKeepalive?
     /// When the first script of the current event loop iteration started.
@@ -24,16 +24,16 @@ final class BusyScriptHandler {
     private var noticedAt: MonotonicTime?
     private var nextLook = MonotonicTime(nanoseconds: 0)
     /// The sidecar's requests that were read while a script was running, in order.
-    private(set) var postponed: ArraySlice<StateRequest> = []
+    private(set) var postponed: ArraySlice<StateProcessRequest> = []
 
-    init(loop: StateLoop, reporter: StateReporter, pulse: StateKeepalive?) {
+    init(loop: StateEventLoop, reporter: StateReporter, pulse: StateKeepalive?) {
         self.loop = loop
         self.reporter = reporter
         self.pulse = pulse
     }
 
     /// Notifies followers and refuses waiting clients as needed. Called repeatedly while a script runs.
-    func pollDuringScript(beside clients: WaitingClients, at now: MonotonicTime) {
+    func pollDuringScript(waitingClients clients: WaitingClients, at now: MonotonicTime) {
         let duration: MonotonicTime.Duration = now - (since ?? now)
         since = since ?? now
         guard duration >= BusyScriptHandler.noticeDelay, now >= nextLook else { return }
@@ -43,38 +43,40 @@ final class BusyScriptHandler {
             notifyFollowers(duration)
         }
         guard duration >= Limits.scriptBusyDuration else { return }
-        readSidecar()
+        readSidecarRequests()
         var sockets: [Poll.Source] = loop.idleSockets(clients.isIdle).map(Poll.Source.input)
         Poll.wait(for: &sockets, milliseconds: 0)
         for socket in sockets where socket.isReady { replyBusy(socket.descriptor) }
     }
 
-    func turnEnded() {
+    func handleLoopIterationEnd() {
         since = nil
         guard noticedAt != nil else { return }
         noticedAt = nil
         notifyFollowers(nil)
     }
 
-    func takePostponed() -> StateRequest? {
+    func takePostponedRequest() -> StateProcessRequest? {
         // Reset the empty slice, because it would otherwise retain all of its former elements.
         defer { if postponed.isEmpty { postponed = [] } }
         return postponed.popFirst()
     }
 
     private func notifyFollowers(_ duration: MonotonicTime.Duration?) {
-        for (replica, message) in pulse?.notices(ofScripts: duration) ?? [] {
+        for (replica, message) in pulse?.scriptBusyNotices(runningFor: duration) ?? [] {
             reporter.send(.send(message, to: replica))
         }
     }
 
     /// Reads the sidecar's requests, because with `slirp` new client connections arrive that way. Other requests are postponed.
-    private func readSidecar() {
+    private func readSidecarRequests() {
         _ = reporter.channel.readAvailable()
         while let frame = try? reporter.channel.nextFrame() {
-            switch try? StateRequest(frame) {
+            switch try? StateProcessRequest(frame) {
             case .adopt(let address)?:
-                if let socket = reporter.channel.takeDescriptor() { loop.adoptLater(socket, from: address) }
+                if let socket = reporter.channel.takeDescriptor() {
+                    loop.addConnectionLater(socket, from: address)
+                }
             case .listen?: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
             case let request?: postponed.append(request)
             // Shut down on a malformed request, because the state store can't continue after losing a message.
@@ -85,7 +87,7 @@ final class BusyScriptHandler {
 
     private func replyBusy(_ socket: Int32) {
         guard Poll.pendingEvents(of: .output(socket)) == POLLOUT else { return }
-        var input = [UInt8](repeating: 0, count: StateLoop.readBytes)
+        var input = [UInt8](repeating: 0, count: StateEventLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
         let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.rejectableRequests)
         guard requests > 0 else { return }

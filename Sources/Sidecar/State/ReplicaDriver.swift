@@ -10,21 +10,21 @@ import Transport
 import Workloads
 
 /// A type-erased driver for either kind of replica.
-protocol ReplicaDriving: StateLoopOwner {
+protocol AnyReplicaDriver: StateLoopOwner {
     func start()
 }
 
 /// `@unchecked Sendable`: created and used only on the state thread. Disk results are posted to that thread.
-final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Sendable {
-    private let loop: StateLoop
+final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Sendable {
+    private let loop: StateEventLoop
     private let reporter: StateReporter
     private let end: @Sendable () -> Void
     private let pulse: StateKeepalive?
     private let scripts: BusyScriptHandler
     private var replica: Replica
-    private var disk: StateDisk?
+    private var disk: StateDiskThread?
     /// The background worker threads: `urgent` for jobs that clients are waiting for, and `other` for the rest.
-    private var workers: (urgent: StateWorker, other: StateWorker)?
+    private var workers: (urgent: BackgroundJobThread, other: BackgroundJobThread)?
     /// The number of disk jobs that have been submitted but whose results haven't been handled yet.
     private var jobs = 0
     /// A disk job that the state thread will run itself, after the current iteration's replies have been written.
@@ -38,7 +38,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     /// The memory limit that the workload's config sets for its state store, in bytes.
     let memory: Int
 
-    init(_ settings: StateSettings, _ replica: Replica, in around: StateDependencies) {
+    init(_ settings: StateProcessSettings, _ replica: Replica, in around: ReplicaDriverDependencies) {
         loop = around.loop
         reporter = around.reporter
         pulse = around.pulse
@@ -46,14 +46,14 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica
         scripts = BusyScriptHandler(loop: loop, reporter: reporter, pulse: pulse)
-        let engine = ScriptClient(starter: reporter) { [reporter] in
-            reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
+        let engine = ScriptProcessClient(starter: reporter) { [reporter] in
+            reporter.add(.log(ScriptProcessClient.logLevel(forRedisLevel: $0), "script: \($1)"))
         }
         engine.meanwhile = scripts.pollDuringScript
         self.replica.setScriptEngine(engine)
         if let pulse { self.replica.registerKeepalive { pulse.setKeepalive($0) } }
         do {
-            disk = try StateDisk(directory: around.directory) { [weak loop] outcome, duration in
+            disk = try StateDiskThread(directory: around.directory) { [weak loop] outcome, duration in
                 loop?.post(isUrgent: false) { [weak self] in
                     self?.jobs -= 1
                     self?.handle(outcome, after: duration)
@@ -62,8 +62,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in loop?.post { job.finish() }
             }
             workers = (
-                try StateWorker(named: "mesh-state-work", deliver: deliver),
-                try StateWorker(named: "mesh-state-tidy", deliver: deliver)
+                try BackgroundJobThread(named: "mesh-state-work", deliver: deliver),
+                try BackgroundJobThread(named: "mesh-state-tidy", deliver: deliver)
             )
         } catch {
             fail("\(error)")
@@ -99,17 +99,17 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         }
         submitDeferredJob()
         jobs += 1
-        disk?.perform(job)
+        disk?.enqueue(job)
     }
 
     private func submitDeferredJob() {
         guard let job = ownJob else { return }
         ownJob = nil
         jobs += 1
-        disk?.perform(job)
+        disk?.enqueue(job)
     }
 
-    func finishTurn() -> Bool {
+    func runDeferredWork() -> Bool {
         guard let job = ownJob, let disk else { return false }
         ownJob = nil
         pulse?.markWaitingForDisk(at: MonotonicTime.current())
@@ -120,22 +120,22 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
 
     // MARK: Clients
 
-    func accepted(from address: String, to local: String) -> ClientID? {
+    func acceptClient(from address: String, to local: String) -> ClientID? {
         replica.acceptClient(from: address, to: local, at: Now.current())
     }
 
-    func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID) {
+    func handleInput(_ bytes: UnsafeRawBufferPointer, from client: ClientID) {
         replica.receive(bytes, from: client, at: Now.current())
     }
 
     func willDisconnect(_ client: ClientID, because reason: String) {
         reporter.add(.log(.warning, "state: client \(client.number) is disconnected: \(reason)"))
     }
-    func closed(_ client: ClientID) { replica.handleClientClosed(client, at: Now.current()) }
-    func paused(_ client: ClientID, _ isPaused: Bool) { replica.setClientPaused(client, isPaused) }
+    func handleClientClosed(_ client: ClientID) { replica.handleClientClosed(client, at: Now.current()) }
+    func setClientPaused(_ client: ClientID, _ isPaused: Bool) { replica.setClientPaused(client, isPaused) }
     func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
 
-    func turnEnded() {
+    func handleLoopIterationEnd() {
         withKeepalive { replica.endTurn(at: $0, effects: &effects) }
         performEffects()
         reporter.flush()
@@ -143,9 +143,9 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             if !bytes.isEmpty { loop.write(bytes, to: client) }
             if closes { loop.closeAfterFlush(client) }
         }
-        for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.perform(job) }
+        for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.enqueue(job) }
         pulse?.markIdle()
-        scripts.turnEnded()
+        scripts.handleLoopIterationEnd()
         if !scripts.postponed.isEmpty { loop.post { self.processRequests() } }
     }
 
@@ -155,7 +155,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
 
     // MARK: Requests from the sidecar
 
-    func readSidecar() {
+    func readSidecarRequests() {
         // Read repeatedly, so that the backlog left by a long command is processed before any replica is declared dead.
         for _ in 0..<64 {
             let input = reporter.channel.readAvailable()
@@ -166,7 +166,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 
     private func processRequests() {
-        do throws(ChildChannel.MalformedFrameError) {
+        do throws(ChildProcessChannel.MalformedFrameError) {
             while let request = try nextRequest() {
                 handleRequest(request)
                 performEffects()
@@ -174,18 +174,18 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         } catch { fail("malformed message from the sidecar") }
     }
 
-    private func nextRequest() throws(ChildChannel.MalformedFrameError) -> StateRequest? {
-        if let request = scripts.takePostponed() { return request }
+    private func nextRequest() throws(ChildProcessChannel.MalformedFrameError) -> StateProcessRequest? {
+        if let request = scripts.takePostponedRequest() { return request }
         guard let frame = try reporter.channel.nextFrame() else { return nil }
-        return try StateRequest(frame)
+        return try StateProcessRequest(frame)
     }
 
-    private func handleRequest(_ request: StateRequest) {
+    private func handleRequest(_ request: StateProcessRequest) {
         switch request {
         case .begin: break
         case .listen: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
         case .adopt(let address):
-            if let socket = reporter.channel.takeDescriptor() { loop.adopt(socket, from: address) }
+            if let socket = reporter.channel.takeDescriptor() { loop.addConnection(socket, from: address) }
         case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
         case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
         case .received(let message, let peer):
@@ -230,9 +230,9 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 }
 
-extension StateSettings {
+extension StateProcessSettings {
     /// Creates the replica and its driver. Must be called on the state thread.
-    func makeDriver(_ around: StateDependencies) -> any ReplicaDriving {
+    func makeDriver(_ around: ReplicaDriverDependencies) -> any AnyReplicaDriver {
         var random = SystemRandomNumberGenerator()
         let now = Now.current()
         if isStrong {

@@ -31,7 +31,9 @@ final class StateKeepalive: @unchecked Sendable {
         }
     }
 
-    func notices(ofScripts duration: MonotonicTime.Duration?) -> [(to: InstanceID, message: [UInt8])] {
+    func scriptBusyNotices(runningFor duration: MonotonicTime.Duration?) -> [(
+        to: InstanceID, message: [UInt8]
+    )] {
         lock.withLock { pulse?.notices(ofScripts: duration) ?? [] }
     }
 

@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 /// The settings that the state process receives, which are all that it knows about its workload.
-struct StateSettings: Equatable, Sendable {
+struct StateProcessSettings: Equatable, Sendable {
     /// The workload's name, as `namespace/name`.
     var workload: String
     /// The data directory's path on the host, for use in messages.
@@ -29,9 +29,9 @@ struct StateSettings: Equatable, Sendable {
 }
 
 /// A request from the sidecar to its state process.
-enum StateRequest: Equatable {
+enum StateProcessRequest: Equatable {
     /// Supplies the settings. Sent once, as the first request.
-    case begin(StateSettings)
+    case begin(StateProcessSettings)
     /// Accept clients on the attached listening socket.
     case listen
     /// Serve the attached connection, which the user-space network stack has accepted.
@@ -80,12 +80,12 @@ enum StateProcessReport: Equatable {
     static let version: UInt64 = 1
 }
 
-extension StateRequest {
-    var frame: ChildChannel.Frame {
+extension StateProcessRequest {
+    var frame: ChildProcessChannel.Frame {
         switch self {
         case .begin(let settings): .init(1, settings.fields)
         case .listen: .init(2)
-        case .adopt(let address): .init(3, [field(address)])
+        case .adopt(let address): .init(3, [encodeTextField(address)])
         case .replicaUp(let replica): .init(4, [replica.bytes])
         case .replicaDown(let replica): .init(5, [replica.bytes])
         case .received(let message, let replica): .init(6, [replica.bytes, message])
@@ -97,11 +97,11 @@ extension StateRequest {
         }
     }
 
-    init(_ frame: ChildChannel.Frame) throws(ChildChannel.MalformedFrameError) {
+    init(_ frame: ChildProcessChannel.Frame) throws(ChildProcessChannel.MalformedFrameError) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
-            case (1, 14): .begin(try StateSettings(fields))
+            case (1, 14): .begin(try StateProcessSettings(fields))
             case (2, 0): .listen
             case (3, 1): .adopt(from: sanitizedText(fields[0]))
             case (4, 1): .replicaUp(try unwrapOrThrow(InstanceID(fields[0])))
@@ -112,16 +112,16 @@ extension StateRequest {
             case (9, 0): .role
             case (10, 0): .leave
             case (11, 0): .close
-            default: throw ChildChannel.MalformedFrameError()
+            default: throw ChildProcessChannel.MalformedFrameError()
             }
     }
 }
 
 extension StateProcessReport {
-    var frame: ChildChannel.Frame {
+    var frame: ChildProcessChannel.Frame {
         switch self {
         case .began(let version, let process, let failures):
-            .init(1, [version, process, failures].map { field(String($0)) })
+            .init(1, [version, process, failures].map { encodeTextField(String($0)) })
         // Truncate to one byte over the limit, so that the sidecar still detects an oversized message.
         case .send(let message, let replica):
             .init(2, [replica.bytes, truncated(message, to: Limits.stateMessageBytesMaximum + 1)])
@@ -134,26 +134,30 @@ extension StateProcessReport {
                 ])
         case .opened: .init(4)
         case .leads(let leads): .init(5, leads ? [[]] : [])
-        case .told(let text): .init(6, [field(text)])
+        case .told(let text): .init(6, [encodeTextField(text)])
         case .troubled(let trouble):
-            .init(7, trouble.map { [field($0.kind.rawValue), field($0.text), field($0.fix)] } ?? [])
-        case .failed(let why): .init(8, [field(why)])
-        case .log(let level, let text): .init(9, [field(level.rawValue), field(text)])
-        case .role(let role): .init(10, role.map { [field($0)] } ?? [])
+            .init(
+                7,
+                trouble.map {
+                    [encodeTextField($0.kind.rawValue), encodeTextField($0.text), encodeTextField($0.fix)]
+                } ?? [])
+        case .failed(let why): .init(8, [encodeTextField(why)])
+        case .log(let level, let text): .init(9, [encodeTextField(level.rawValue), encodeTextField(text)])
+        case .role(let role): .init(10, role.map { [encodeTextField($0)] } ?? [])
         case .startScripts: .init(11)
         case .endScripts: .init(12)
         case .working: .init(13)
         }
     }
 
-    init(_ frame: ChildChannel.Frame) throws(ChildChannel.MalformedFrameError) {
+    init(_ frame: ChildProcessChannel.Frame) throws(ChildProcessChannel.MalformedFrameError) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
             case (1, 3...):
                 .began(
-                    version: try number(fields[0]), process: try number(fields[1]),
-                    confinementFailures: try number(fields[2]))
+                    version: try decodeNumberField(fields[0]), process: try decodeNumberField(fields[1]),
+                    confinementFailures: try decodeNumberField(fields[2]))
             case (2, 2): .send(fields[1], to: try unwrapOrThrow(InstanceID(fields[0])))
             case (3, 2): .published(channel: fields[0], text: fields[1])
             case (4, 0): .opened
@@ -174,30 +178,30 @@ extension StateProcessReport {
             case (11, 0): .startScripts
             case (12, 0): .endScripts
             case (13, 0): .working
-            default: throw ChildChannel.MalformedFrameError()
+            default: throw ChildProcessChannel.MalformedFrameError()
             }
     }
 }
 
-extension StateSettings {
+extension StateProcessSettings {
     fileprivate var fields: [[UInt8]] {
         let words: [String] = [
             workload, path, address, configuration.fsync.rawValue, configuration.conditional.rawValue,
             String(configuration.memory), String(configuration.replicas), founds.map { String($0) } ?? "",
             String(isStrong), String(isGuest), String(isWitness),
         ]
-        return words.map(field) + [replica, group.bytes, otherGroup.bytes]
+        return words.map(encodeTextField) + [replica, group.bytes, otherGroup.bytes]
     }
 
-    fileprivate init(_ fields: [[UInt8]]) throws(ChildChannel.MalformedFrameError) {
+    fileprivate init(_ fields: [[UInt8]]) throws(ChildProcessChannel.MalformedFrameError) {
         let words: [String] = fields.map(sanitizedText)
         var configuration = WorkloadConfiguration.StateStoreSettings()
         configuration.fsync = try unwrapOrThrow(
             WorkloadConfiguration.StateStoreSettings.DiskFlushPolicy(rawValue: words[3]))
         configuration.conditional = try unwrapOrThrow(
             WorkloadConfiguration.StateStoreSettings.ConditionalCommandPolicy(rawValue: words[4]))
-        configuration.memory = try number(fields[5])
-        configuration.replicas = try number(fields[6])
+        configuration.memory = try decodeNumberField(fields[5])
+        configuration.replicas = try decodeNumberField(fields[6])
         self.init(
             workload: words[0], path: words[1], replica: fields[11],
             group: try unwrapOrThrow(StateGroup(fields[12])),
@@ -208,7 +212,7 @@ extension StateSettings {
     }
 }
 
-private func field(_ text: String) -> [UInt8] { Array(text.utf8.prefix(Limits.stateTextMaximum)) }
+private func encodeTextField(_ text: String) -> [UInt8] { Array(text.utf8.prefix(Limits.stateTextMaximum)) }
 
 private func truncated(_ bytes: [UInt8], to count: Int) -> [UInt8] {
     bytes.count > count ? Array(bytes[..<count]) : bytes
@@ -220,12 +224,12 @@ private func sanitizedText(_ field: [UInt8]) -> String {
         decoding: field.prefix(Limits.stateTextMaximum).map { $0 < 32 || $0 == 127 ? 32 : $0 }, as: UTF8.self)
 }
 
-private func number(_ field: [UInt8]) throws(ChildChannel.MalformedFrameError) -> UInt64 {
+private func decodeNumberField(_ field: [UInt8]) throws(ChildProcessChannel.MalformedFrameError) -> UInt64 {
     try unwrapOrThrow(UInt64(sanitizedText(field)))
 }
 
-private func unwrapOrThrow<Value>(_ value: Value?) throws(ChildChannel.MalformedFrameError) -> Value {
-    guard let value else { throw ChildChannel.MalformedFrameError() }
+private func unwrapOrThrow<Value>(_ value: Value?) throws(ChildProcessChannel.MalformedFrameError) -> Value {
+    guard let value else { throw ChildProcessChannel.MalformedFrameError() }
     return value
 }
 

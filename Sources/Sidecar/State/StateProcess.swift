@@ -7,7 +7,7 @@
 //                          └── the replica's directory, which is its whole file system
 //
 //   The launcher starts it with a fresh exec, so it contains none of the sidecar's memory. It accepts clients on a socket that
-//   the sidecar has opened, and can't open network sockets itself. `StateLoop` does the work on its own thread. The main thread
+//   the sidecar has opened, and can't open network sockets itself. `StateEventLoop` does the work on its own thread. The main thread
 //   stays free to send keepalives during a long command, and to exit as soon as the sidecar has gone away.
 
 import CLinuxShims
@@ -28,7 +28,7 @@ enum StateProcess {
         mesh_tune_allocator()
         let descriptors = Sidecar.raiseDescriptorLimit()
         Sidecar.growDescriptorTable()
-        let reporter = StateReporter(ChildChannel(descriptor: StateProcessInterface.channelDescriptor))
+        let reporter = StateReporter(ChildProcessChannel(descriptor: StateProcessInterface.channelDescriptor))
         var step: UnsafePointer<CChar>?
         let root = mesh_sandbox_in_directory(
             UInt32(descriptors), StateProcessInterface.directoryDescriptor, &step)
@@ -37,7 +37,7 @@ enum StateProcess {
             reporter.send(.failed("cannot sandbox the state process: \(failure)"))
             return 125
         }
-        let failures = Confinement.enterAsState()
+        let failures = Confinement.applyStateProcessSandbox()
         serve(
             reporter, directory: [root, StateProcessInterface.lockDescriptor], descriptors: descriptors,
             failures: failures
@@ -66,12 +66,12 @@ enum StateProcess {
         guard let settings = awaitSettings(on: reporter.channel) else { return end() }
         let pulse = settings.isStrong ? StateKeepalive() : nil
         do throws(SystemError) {
-            let loop = try StateLoop(
+            let loop = try StateEventLoop(
                 local: settings.address, sidecar: reporter.channel.descriptor, descriptors: descriptors)
             try loop.start { loop in
                 let directory = StateDirectory(path: settings.path, descriptors: directory)
                 let driver = settings.makeDriver(
-                    StateDependencies(
+                    ReplicaDriverDependencies(
                         loop: loop, directory: directory, reporter: reporter, pulse: pulse, end: end))
                 driver.start()
                 return driver
@@ -83,11 +83,11 @@ enum StateProcess {
         runKeepaliveLoop(reporter, pulse)
     }
 
-    private static func awaitSettings(on channel: ChildChannel) -> StateSettings? {
+    private static func awaitSettings(on channel: ChildProcessChannel) -> StateProcessSettings? {
         while channel.wait(for: POLLIN), channel.readAvailable() != .end {
-            do throws(ChildChannel.MalformedFrameError) {
+            do throws(ChildProcessChannel.MalformedFrameError) {
                 guard let frame = try channel.nextFrame() else { continue }
-                if case .begin(let settings) = try StateRequest(frame) { return settings }
+                if case .begin(let settings) = try StateProcessRequest(frame) { return settings }
             } catch {}
             break
         }
@@ -113,8 +113,8 @@ enum StateProcess {
 }
 
 /// The dependencies of a `ReplicaDriver`.
-struct StateDependencies {
-    let loop: StateLoop
+struct ReplicaDriverDependencies {
+    let loop: StateEventLoop
     let directory: StateDirectory
     let reporter: StateReporter
     /// Supplies keepalives for a strongly consistent replica while the state thread is busy; nil for an eventual one.

@@ -8,36 +8,36 @@ import Transport
 /// blocks on the state process.
 ///
 /// `@unchecked Sendable`: the channel's sending half is used only under `lock`, and its receiving half only by the state thread.
-final class StateReporter: ScriptStarter, @unchecked Sendable {
-    let channel: ChildChannel
+final class StateReporter: ScriptProcessStarter, @unchecked Sendable {
+    let channel: ChildProcessChannel
     private let lock = ThreadLock()
 
-    init(_ channel: ChildChannel) { self.channel = channel }
+    init(_ channel: ChildProcessChannel) { self.channel = channel }
 
     /// Queues a report, which is sent by the next `flush` at the latest.
     func add(_ report: StateProcessReport) {
         lock.withLock {
-            channel.add(report.frame)
-            if channel.unsentBytes >= StateLoop.readBytes { drain() }
+            channel.enqueue(report.frame)
+            if channel.unsentBytes >= StateEventLoop.readBytes { flushBlocking() }
         }
     }
 
-    func flush() { lock.withLock(drain) }
+    func flush() { lock.withLock(flushBlocking) }
 
     func send(_ report: StateProcessReport, descriptor: Int32 = -1) {
         lock.withLock {
-            channel.add(report.frame, descriptor: descriptor)
-            drain()
+            channel.enqueue(report.frame, descriptor: descriptor)
+            flushBlocking()
         }
     }
 
-    private func drain() { while !channel.flush() { _ = channel.wait(for: POLLOUT) } }
+    private func flushBlocking() { while !channel.flush() { _ = channel.wait(for: POLLOUT) } }
 
-    func startScripts(channel: CInt) throws(SystemError) {
+    func startScriptProcess(channel: CInt) throws(SystemError) {
         let copy = fcntl(channel, F_DUPFD_CLOEXEC, 0)
         guard copy >= 0 else { throw SystemError("cannot create a socket for the state store's Lua scripts") }
         send(.startScripts, descriptor: copy)
     }
 
-    func endScripts() { send(.endScripts) }
+    func killScriptProcess() { send(.endScripts) }
 }

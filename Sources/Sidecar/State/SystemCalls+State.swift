@@ -9,7 +9,7 @@ extension Confinement {
     package static let stateCalls =
         SystemCalls.bareRuntime + SystemCalls.stateClients + SystemCalls.stateFiles
 
-    package static func enterAsState() -> [SystemError] {
+    package static func applyStateProcessSandbox() -> [SystemError] {
         confineProcess(keepingCapabilities: 0, allowing: stateCalls)
     }
 }

@@ -14,20 +14,20 @@ import Workloads
 /// queue are dropped and counted (`SpanQueue`).
 final class SpanExporter {
     let endpoint: TelemetryEndpoint
-    private let source: SpanSource
+    private let source: SpanEmitter
     private let loop: any EventLoop
     private let warn: (String) -> Void
     private(set) var queue = SpanQueue()
     private var timer: Scheduled<Void>?
     private var isFailing = false
     /// The collector's last partial-success response, retained so that the same one isn't logged repeatedly.
-    private var lastPartly: PartialSuccess?
+    private var lastPartly: OTLPPartialSuccess?
     /// The completion handler of a pending `drain`.
     private var drained: (() -> Void)?
 
     /// Creates an exporter. `warn` is called when exports start failing, when they succeed again, and when spans are rejected.
     init(
-        _ endpoint: TelemetryEndpoint, source: SpanSource, on loop: any EventLoop,
+        _ endpoint: TelemetryEndpoint, source: SpanEmitter, on loop: any EventLoop,
         warn: @escaping (String) -> Void
     ) {
         self.endpoint = endpoint
@@ -46,11 +46,11 @@ final class SpanExporter {
         guard !queue.isEmpty else { return completion() }
         drained = completion
         let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: timeout) { bound.value.concludeDrain() }
-        if !queue.isSending { sendNext() }
+        loop.scheduleTask(in: timeout) { bound.value.completeDrain() }
+        if !queue.isSending { sendNextBatch() }
     }
 
-    private func concludeDrain() {
+    private func completeDrain() {
         let completion = drained
         drained = nil
         completion?()
@@ -64,33 +64,36 @@ final class SpanExporter {
         let bound = NIOLoopBound(self, eventLoop: loop)
         timer = loop.scheduleTask(in: .nanoseconds(Int64(clamping: span.nanoseconds))) {
             bound.value.timer = nil
-            bound.value.sendNext()
+            bound.value.sendNextBatch()
         }
     }
 
-    private func sendNext() {
-        let records = queue.takeNextBatch(at: MonotonicTime.current(), isLast: drained != nil)
+    private func sendNextBatch() {
+        let records = queue.takeNextBatch(at: MonotonicTime.current(), ignoringDeadline: drained != nil)
         guard !records.isEmpty else {
             if timer == nil { scheduleSend() }
             return
         }
-        resolve { [self] address in
-            guard let address else { return handleReply(.later, why: "cannot resolve \(endpoint.host)") }
+        resolveCollectorAddress { [self] address in
+            guard let address else {
+                return handleCollectorReply(.later, reason: "cannot resolve \(endpoint.host)")
+            }
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
                 contentType: "application/x-protobuf",
                 body: FlowSpans.encodeExportRequest(records, from: source)
             ).send(on: loop, timeout: Limits.spanTimeout) { [self] answer in
-                guard let answer else { return handleReply(.later, why: "no response") }
-                handleReply(
-                    SpanQueue.reply(status: answer.status), why: "HTTP status \(answer.status)",
-                    wait: answer.retryAfter, partly: PartialSuccess(response: answer.body))
+                guard let answer else { return handleCollectorReply(.later, reason: "no response") }
+                handleCollectorReply(
+                    SpanQueue.outcome(forHTTPStatus: answer.status), reason: "HTTP status \(answer.status)",
+                    retryAfter: answer.retryAfter, partialSuccess: OTLPPartialSuccess(response: answer.body))
             }
         }
     }
 
-    private func handleReply(
-        _ reply: SpanQueue.Reply, why: String, wait: UInt64? = nil, partly: PartialSuccess? = nil
+    private func handleCollectorReply(
+        _ reply: SpanQueue.ExportOutcome, reason why: String, retryAfter wait: UInt64? = nil,
+        partialSuccess partly: OTLPPartialSuccess? = nil
     ) {
         queue.handleReply(
             reply, at: MonotonicTime.current(), rejected: partly?.rejected ?? 0,
@@ -109,13 +112,13 @@ final class SpanExporter {
         }
         if drained != nil {
             // Don't retry a failed export while draining, because there is no time.
-            if queue.isEmpty || fails { return concludeDrain() }
-            return sendNext()
+            if queue.isEmpty || fails { return completeDrain() }
+            return sendNextBatch()
         }
         if timer == nil { scheduleSend() }
     }
 
-    private func resolve(_ completion: @escaping (SocketAddress?) -> Void) {
+    private func resolveCollectorAddress(_ completion: @escaping (SocketAddress?) -> Void) {
         if let literal = try? SocketAddress(ipAddress: endpoint.host, port: Int(endpoint.port)) {
             return completion(literal)
         }

@@ -22,14 +22,14 @@ struct SlirpLibrary {
     /// Loads libslirp. Must be called before entering the sandbox, while the host's files are still visible.
     init() throws(LoadError) {
         guard let library = dlopen(StackProcessInterface.library, RTLD_NOW) else { throw LoadError() }
-        func function<Function>(_ name: String) throws(LoadError) -> Function {
+        func loadSymbol<Function>(_ name: String) throws(LoadError) -> Function {
             guard let address = dlsym(library, name) else { throw LoadError() }
             return unsafeBitCast(address, to: Function.self)
         }
-        new = try function("slirp_new")
-        input = try function("slirp_input")
-        addUnix = try function("slirp_add_unix")
-        fillPolls = try function("slirp_pollfds_fill")
-        poll = try function("slirp_pollfds_poll")
+        new = try loadSymbol("slirp_new")
+        input = try loadSymbol("slirp_input")
+        addUnix = try loadSymbol("slirp_add_unix")
+        fillPolls = try loadSymbol("slirp_pollfds_fill")
+        poll = try loadSymbol("slirp_pollfds_poll")
     }
 }

@@ -9,36 +9,38 @@ import Workloads
 /// The receiver of libslirp's callbacks, which are always invoked from within a `SlirpStack` method.
 protocol SlirpDelegate: AnyObject {
     /// Called with an Ethernet frame to send to the workload.
-    func slirpWrote(_ frame: UnsafeRawBufferPointer)
-    func slirpOpened(_ descriptor: Int32)
-    func slirpWillClose(_ descriptor: Int32)
-    func slirpComplained(_ message: String)
+    func slirpDidEmitFrame(_ frame: UnsafeRawBufferPointer)
+    func slirpDidOpenSocket(_ descriptor: Int32)
+    func slirpWillCloseSocket(_ descriptor: Int32)
+    func slirpDidReportError(_ message: String)
 }
 
 /// A wrapper for libslirp 4.7, configured for the workload's network. Like libslirp, it isn't thread-safe.
 final class SlirpStack {
     private let library: SlirpLibrary
     private let slirp: OpaquePointer
-    let poll: PollMirror
+    let poll: SlirpEpollAdapter
     private let context: Unmanaged<Context>
 
     /// The context of the C callbacks. libslirp keeps pointers to it and to the table of callbacks.
     fileprivate final class Context {
-        let poll: PollMirror
+        let poll: SlirpEpollAdapter
         unowned let delegate: any SlirpDelegate
         let callbacks: UnsafeMutablePointer<SlirpCb>
 
-        init(poll: PollMirror, delegate: any SlirpDelegate) {
+        init(poll: SlirpEpollAdapter, delegate: any SlirpDelegate) {
             self.poll = poll
             self.delegate = delegate
             callbacks = .allocate(capacity: 1)
-            callbacks.initialize(to: SlirpStack.callbacks())
+            callbacks.initialize(to: SlirpStack.makeCallbackTable())
         }
     }
 
     /// Returns nil if libslirp rejects the settings, which would be a programming error.
-    init?(_ library: SlirpLibrary, range: VirtualAddressRange, poll: PollMirror, delegate: any SlirpDelegate)
-    {
+    init?(
+        _ library: SlirpLibrary, range: VirtualAddressRange, poll: SlirpEpollAdapter,
+        delegate: any SlirpDelegate
+    ) {
         let context = Unmanaged.passRetained(Context(poll: poll, delegate: delegate))
         var config = SlirpConfig()
         config.version = 4
@@ -65,12 +67,12 @@ final class SlirpStack {
         self.context = context
     }
 
-    func input(_ frame: UnsafeRawBufferPointer) {
+    func inputFrame(_ frame: UnsafeRawBufferPointer) {
         library.input(slirp, frame.baseAddress, Int32(frame.count))
     }
 
     /// Redirects future connections to `endpoint` to the Unix socket at `path`.
-    func forward(_ endpoint: IPv4Endpoint, to path: String) {
+    func redirectConnections(to endpoint: IPv4Endpoint, toUnixSocket path: String) {
         var address = networkOrder(endpoint.address)
         _ = library.addUnix(slirp, path, &address, Int32(endpoint.port))
     }
@@ -79,25 +81,28 @@ final class SlirpStack {
     ///
     /// - Parameter change: called once `poll` knows each socket's requested events, but before the sockets that request none are
     ///   updated in epoll.
-    func prepareToWait(_ change: () -> Void) -> UInt32 {
-        poll.beginRound()
+    func registerSocketsForPolling(beforeEpollUpdate change: () -> Void) -> UInt32 {
+        poll.beginPollRound()
         var timeout = UInt32.max
         library.fillPolls(
             slirp, &timeout,
-            { descriptor, events, opaque in Context.of(opaque).poll.register(descriptor, events) },
+            { descriptor, events, opaque in
+                Context.fromOpaquePointer(opaque).poll.register(descriptor, events)
+            },
             context.toOpaque())
         change()
-        poll.endRound()
-        return SlirpClock.realMilliseconds(timeout)
+        poll.endPollRound()
+        return SlirpClock.realMilliseconds(fromSlirpMilliseconds: timeout)
     }
 
     /// Runs libslirp's timers and, if `socketsToo` is true, handles the ready sockets. Pass false while the workload's TAP device
     /// is full.
-    func serve(socketsToo: Bool) {
+    func runTimers(andHandleSockets socketsToo: Bool) {
         library.poll(
             slirp, socketsToo ? 0 : 1,
-            { descriptor, opaque in Context.of(opaque).poll.events(of: descriptor) }, context.toOpaque())
-        poll.clearReady()
+            { descriptor, opaque in Context.fromOpaquePointer(opaque).poll.readyEvents(of: descriptor) },
+            context.toOpaque())
+        poll.clearReadyEvents()
     }
 
     /// The MRU, which determines the TCP segment size. Four segments fill libslirp's window, and must fit in one kernel frame of
@@ -106,17 +111,19 @@ final class SlirpStack {
 
     private static let startedAt = MonotonicTime.current()
 
-    private static func callbacks() -> SlirpCb {
+    private static func makeCallbackTable() -> SlirpCb {
         var table = SlirpCb()
         table.send_packet = { bytes, count, opaque in
-            Context.of(opaque).delegate.slirpWrote(UnsafeRawBufferPointer(start: bytes, count: count))
+            Context.fromOpaquePointer(opaque).delegate.slirpDidEmitFrame(
+                UnsafeRawBufferPointer(start: bytes, count: count))
             return count
         }
         table.guest_error = { message, opaque in
-            Context.of(opaque).delegate.slirpComplained(message.map { String(cString: $0) } ?? "")
+            Context.fromOpaquePointer(opaque).delegate.slirpDidReportError(
+                message.map { String(cString: $0) } ?? "")
         }
         table.clock_get_ns = { _ in
-            Int64(SlirpClock.reading(after: MonotonicTime.current() - SlirpStack.startedAt))
+            Int64(SlirpClock.slirpNanoseconds(afterElapsed: MonotonicTime.current() - SlirpStack.startedAt))
         }
         // The timer callbacks are no-ops, because they are used only for IPv6 router advertisements, which are disabled.
         table.timer_new = { _, _, _ in nil }
@@ -126,12 +133,12 @@ final class SlirpStack {
             guard descriptor >= 0 else { return }
             SlirpStack.raiseSendBuffer(descriptor)
             SlirpStack.enableKeepalive(descriptor)
-            Context.of(opaque).delegate.slirpOpened(descriptor)
+            Context.fromOpaquePointer(opaque).delegate.slirpDidOpenSocket(descriptor)
         }
         table.unregister_poll_fd = { descriptor, opaque in
             guard descriptor >= 0 else { return }
-            Context.of(opaque).poll.willClose(descriptor)
-            Context.of(opaque).delegate.slirpWillClose(descriptor)
+            Context.fromOpaquePointer(opaque).poll.resetEntryBeforeClose(descriptor)
+            Context.fromOpaquePointer(opaque).delegate.slirpWillCloseSocket(descriptor)
         }
         table.notify = { _ in }
         return table
@@ -164,7 +171,7 @@ extension Limits {
 }
 
 extension SlirpStack.Context {
-    static func of(_ opaque: UnsafeMutableRawPointer?) -> SlirpStack.Context {
+    static func fromOpaquePointer(_ opaque: UnsafeMutableRawPointer?) -> SlirpStack.Context {
         // libslirp passes back the opaque pointer that was given to `slirp_new`.
         Unmanaged.fromOpaque(opaque.unsafelyUnwrapped).takeUnretainedValue()
     }

@@ -8,7 +8,7 @@ import SystemIO
 /// packet, and has a bounded queue for messages that can't be sent immediately.
 struct StackChannel {
     let descriptor: Int32
-    private var queue = StackQueue()
+    private var queue = StackPacketQueue()
     private var buffer: [UInt8]
 
     struct Packet {
@@ -35,9 +35,9 @@ struct StackChannel {
 
     /// Sends or queues a packet. If the queue has too few free bytes, or no more than `reserve` free slots, drops the packet,
     /// closes its descriptor and returns false.
-    mutating func send(_ packet: Packet, leaving reserve: Int = 0) -> Bool {
+    mutating func send(_ packet: Packet, reservingSlots reserve: Int = 0) -> Bool {
         if queue.isEmpty, transmit(packet) { return true }
-        guard queue.append(packet, leaving: reserve) else {
+        guard queue.append(packet, reservingSlots: reserve) else {
             if packet.flow >= 0 { close(packet.flow) }
             return false
         }
@@ -76,7 +76,7 @@ struct StackChannel {
     }
 
     /// Closes the socket and the descriptors of all queued packets.
-    mutating func end() {
+    mutating func closeAndDiscardQueue() {
         while let packet = queue.first {
             if packet.flow >= 0 { close(packet.flow) }
             queue.removeFirst()
@@ -86,7 +86,7 @@ struct StackChannel {
 }
 
 /// A FIFO queue of packets, limited in count and total size.
-private struct StackQueue {
+private struct StackPacketQueue {
     private var packets: [StackChannel.Packet] = []
     private var start = 0
     private var byteCount = 0
@@ -94,7 +94,7 @@ private struct StackQueue {
     var isEmpty: Bool { start == packets.count }
     var first: StackChannel.Packet? { isEmpty ? nil : packets[start] }
 
-    mutating func append(_ packet: StackChannel.Packet, leaving reserve: Int) -> Bool {
+    mutating func append(_ packet: StackChannel.Packet, reservingSlots reserve: Int) -> Bool {
         guard packets.count - start < Limits.stackQueueMaximum - reserve,
             byteCount + packet.bytes.count <= Limits.stackQueueBytesMaximum
         else { return false }

@@ -30,7 +30,7 @@ extension StackClient {
     /// Handles a report. Returns false if it violates the protocol.
     private func handleReport(_ report: StackReport, flow: Int32) -> Bool {
         if case .flow(let id, let tuple) = report {
-            return handleReport(flow, id.number, tuple)
+            return handleOpenedFlow(descriptor: flow, queryNumber: id.number, tuple: tuple)
         }
         guard flow < 0 else {
             close(flow)
@@ -43,12 +43,14 @@ extension StackClient {
             completeBacklogRequest(DrainBacklog(connections: Int(connections), bytes: Int(bytes)))
         case .ended(let id, let isClean):
             guard id.number <= StackClient.numberMask else { return false }
-            delegate?.stack(self, ended: globalQuestionID(id.number), isClean: isClean)
+            delegate?.stack(self, ended: connectionID(forQueryNumber: id.number), isClean: isClean)
         case .counters(let counters): delegate?.stack(self, counts: counters)
         case .question(let id, let tuple):
-            guard isToVirtualIP(tuple), recordQuestion(id.number, tuple) else { return false }
+            guard isToVirtualIP(tuple), recordConnectionQuery(number: id.number, tuple: tuple) else {
+                return false
+            }
             delegate?.stack(
-                self, asks: globalQuestionID(id.number), from: Endpoint(tuple.source),
+                self, asks: connectionID(forQueryNumber: id.number), from: Endpoint(tuple.source),
                 to: Endpoint(tuple.destination))
         case .datagram(let tuple, let data):
             let isQuestion: Bool =
@@ -65,26 +67,29 @@ extension StackClient {
         return true
     }
 
-    private func handleReport(_ flow: Int32, _ number: UInt64, _ tuple: FourTuple) -> Bool {
-        guard flow >= 0, mesh_is_unix_stream(flow) == 1, mayOpen(number, tuple) else {
+    private func handleOpenedFlow(descriptor flow: Int32, queryNumber number: UInt64, tuple: FourTuple)
+        -> Bool
+    {
+        guard flow >= 0, mesh_is_unix_stream(flow) == 1, isFlowApproved(queryNumber: number, tuple: tuple)
+        else {
             if flow >= 0 { close(flow) }
             return false
         }
         // Reset the connection if its endpoint was withdrawn while the report was in transit.
         let isLate = served[tuple.destination] == false
         guard let delegate, !isLate else {
-            reset(from: Endpoint(tuple.destination), to: Endpoint(tuple.source))
+            resetConnection(from: Endpoint(tuple.destination), to: Endpoint(tuple.source))
             close(flow)
             return true
         }
         delegate.stack(
-            self, opened: flow, for: globalQuestionID(number), from: Endpoint(tuple.source),
+            self, opened: flow, for: connectionID(forQueryNumber: number), from: Endpoint(tuple.source),
             to: Endpoint(tuple.destination))
         return true
     }
 
     /// Returns whether the stack may open this flow: the sidecar has approved its query, or its destination needs no query.
-    private func mayOpen(_ number: UInt64, _ tuple: FourTuple) -> Bool {
+    private func isFlowApproved(queryNumber number: UInt64, tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask else { return false }
         if let known = running?.questions.removeValue(forKey: number) {
             return known.isOpen && known.tuple == tuple
@@ -101,7 +106,7 @@ extension StackClient {
     ///
     /// At the limit, the older half of the queries is evicted. Queries can be left over when the workload gives up or the stack
     /// times out.
-    private func recordQuestion(_ number: UInt64, _ tuple: FourTuple) -> Bool {
+    private func recordConnectionQuery(number: UInt64, tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask, let count = running?.questions.count,
             running?.questions[number] == nil
         else { return false }
@@ -121,7 +126,7 @@ extension StackClient {
     static let generationMask: UInt64 = 1 << 24 - 1
 
     /// Returns a query ID that is unique across restarts, by combining the stack's query number with its process generation.
-    private func globalQuestionID(_ number: UInt64) -> StackConnectionID {
+    private func connectionID(forQueryNumber number: UInt64) -> StackConnectionID {
         StackConnectionID(number: generation << StackClient.generationShift | number)
     }
 }

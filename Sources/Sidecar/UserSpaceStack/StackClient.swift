@@ -41,18 +41,18 @@ package final class StackClient {
 
     let settings: Settings
     var meshRange: VirtualAddressRange { VirtualAddressRange(containing: settings.own.number) }
-    let events: SocketEvents
+    let events: SocketEventDispatcher
     weak var delegate: (any StackClientDelegate)?
     private var hasStarted = false
     /// Whether the restart backoff after a process's exit is in progress.
     private var isPaused = false
     /// The completion handler and timeout of a pending `measureBacklog` call.
     private var settling: (body: (DrainBacklog?) -> Void, timeout: Scheduled<Void>)?
-    var running: Running?
+    var running: RunningProcess?
     /// The number of the current stack process, so that late answers to an earlier process's queries are ignored.
     var generation: UInt64 = 0
     private var pause = StackClient.pauses.lowerBound
-    private var allowances: [Allowance: MonotonicTime?] = [:]
+    private var allowances: [EgressAllowanceKey: MonotonicTime?] = [:]
     private var ranges: [EgressRange: MonotonicTime?] = [:]
     /// The endpoints to which the stack accepts connections without asking the sidecar. A withdrawn endpoint maps to false,
     /// because reports of connections to it may still be in transit.
@@ -60,7 +60,7 @@ package final class StackClient {
     /// The number of datagrams for the workload that were dropped because the queue was full.
     package private(set) var droppedDatagramCount: UInt64 = 0
 
-    struct Running {
+    struct RunningProcess {
         var channel: StackChannel
         var startedAt: MonotonicTime
         var isFlushing = false
@@ -68,7 +68,7 @@ package final class StackClient {
         var questions: [UInt64: (tuple: FourTuple, isOpen: Bool)] = [:]
     }
 
-    private struct Allowance: Hashable {
+    private struct EgressAllowanceKey: Hashable {
         var endpoint: IPv4Endpoint
         var flowProtocol: FlowProtocol
     }
@@ -80,7 +80,7 @@ package final class StackClient {
     /// The number of queue slots that datagrams may not use, because they are reserved for commands.
     private static let reserve = Limits.stackQueueMaximum / 2
 
-    package init(_ settings: Settings, events: SocketEvents, delegate: any StackClientDelegate) {
+    package init(_ settings: Settings, events: SocketEventDispatcher, delegate: any StackClientDelegate) {
         self.settings = settings
         self.events = events
         self.delegate = delegate
@@ -94,11 +94,11 @@ package final class StackClient {
     /// Starts waiting for the workload's first frame. Call this once, on the event loop.
     package func start() {
         hasStarted = true
-        startOrAwaitFrame()
+        startProcessOrAwaitFrame()
     }
 
     /// Starts the process immediately if programs may be waiting on orphaned connections; otherwise waits for a frame.
-    private func startOrAwaitFrame() {
+    private func startProcessOrAwaitFrame() {
         if delegate?.orphanedConnections(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
     }
 
@@ -155,7 +155,7 @@ package final class StackClient {
 
     // MARK: Commands to the stack
 
-    package func answer(_ id: StackConnectionID, _ answer: StackAnswer) {
+    package func answerConnectionQuery(_ id: StackConnectionID, _ answer: StackConnectionVerdict) {
         let number = id.number & StackClient.numberMask
         guard id.number >> StackClient.generationShift == generation, let known = running?.questions[number],
             !known.isOpen
@@ -170,7 +170,7 @@ package final class StackClient {
 
     /// Lets the stack accept connections to `endpoint` without querying the delegate, until `withdraw`. Has no effect if there
     /// are too many endpoints.
-    package func serve(_ endpoint: Endpoint) {
+    package func preauthorizeConnections(to endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialableAddress(endpoint.address) else {
             return
         }
@@ -180,7 +180,7 @@ package final class StackClient {
         sendCommand(.serve(endpoint))
     }
 
-    package func withdraw(_ endpoint: Endpoint) {
+    package func removePreauthorization(for endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint), served[endpoint] == true else { return }
         served[endpoint] = false
         sendCommand(.withdraw(endpoint))
@@ -190,7 +190,7 @@ package final class StackClient {
     package func interceptDNS(at servers: [Endpoint]) {
         let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
         for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {
-            withdraw(Endpoint(former))
+            removePreauthorization(for: Endpoint(former))
         }
         for server in current where served[server] != true && served.count < Limits.stackForwardsMaximum {
             served[server] = true
@@ -212,30 +212,30 @@ package final class StackClient {
         self.running = nil
         let bytes = StackCommand.datagram(tuple, datagram).encoded()
         let isSent = running.channel.send(
-            StackChannel.Packet(bytes: bytes), leaving: StackClient.reserve)
+            StackChannel.Packet(bytes: bytes), reservingSlots: StackClient.reserve)
         self.running = running
         if !isSent { droppedDatagramCount &+= 1 }
-        flushSoon()
+        scheduleChannelFlush()
     }
 
     /// Sends the workload a port unreachable error for its datagram from `source`, so that its program gets ECONNREFUSED.
-    package func refuse(datagramFrom source: Endpoint, to destination: Endpoint) {
+    package func sendPortUnreachable(datagramFrom source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination) else { return }
         sendCommand(.unreachable(tuple))
     }
 
     /// Resets the workload's connection immediately.
-    package func reset(from source: Endpoint, to destination: Endpoint) {
+    package func resetConnection(from source: Endpoint, to destination: Endpoint) {
         if let tuple = FourTuple(source, destination) { sendCommand(.reset(tuple)) }
     }
 
     /// Resets the workload's connection after delivering the data already written to its socket.
-    package func resetAfterData(from source: Endpoint, to destination: Endpoint) {
+    package func sendResetAfterPendingData(from source: Endpoint, to destination: Endpoint) {
         if let tuple = FourTuple(source, destination) { sendCommand(.resetAfterData(tuple)) }
     }
 
     /// Tells the stack that the socket's EOF is a clean close, which it should forward to the workload as a FIN.
-    package func finish(from source: Endpoint, to destination: Endpoint) {
+    package func forwardEOFAsFIN(from source: Endpoint, to destination: Endpoint) {
         if let tuple = FourTuple(source, destination) { sendCommand(.finish(tuple)) }
     }
 
@@ -244,16 +244,16 @@ package final class StackClient {
     ///
     /// - Returns: false for IPv6, for an address that can't be allowed in this way, or if the allow-list is full.
     @discardableResult
-    package func allow(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
+    package func allowEgress(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
         guard let endpoint = IPv4Endpoint(endpoint) else { return false }
-        let wanted = [FlowProtocol.tcp, .udp].map { Allowance(endpoint: endpoint, flowProtocol: $0) }
+        let wanted = [FlowProtocol.tcp, .udp].map { EgressAllowanceKey(endpoint: endpoint, flowProtocol: $0) }
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
         // A private address can't get a new time-limited allowance, but an existing allowance may be given an expiry.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false
         case .inward, .outward: break
         }
-        dropExpired()
+        dropExpiredAllowances()
         let newCount = wanted.count { allowances[$0] == nil }
         guard allowances.count + newCount <= Limits.stackAllowancesMaximum else { return false }
         for allowance in wanted {
@@ -264,10 +264,10 @@ package final class StackClient {
     }
 
     /// Blocks new flows to `endpoint`, and resets the open ones.
-    package func revoke(_ endpoint: Endpoint) {
+    package func revokeEgress(_ endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint) else { return }
         for flowProtocol in [FlowProtocol.tcp, .udp] {
-            allowances[Allowance(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
+            allowances[EgressAllowanceKey(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
             sendCommand(.revoke(endpoint, flowProtocol))
         }
     }
@@ -275,7 +275,7 @@ package final class StackClient {
     /// Allows egress to a range of addresses or ports until the given time, or until revoked if it is nil. Returns false if the
     /// list is full.
     @discardableResult
-    package func allow(_ range: EgressRange, until: MonotonicTime?) -> Bool {
+    package func allowEgress(_ range: EgressRange, until: MonotonicTime?) -> Bool {
         if ranges.count >= Limits.stackRangesMaximum {
             let now = MonotonicTime.current()
             ranges = ranges.filter { $0.value.map { now < $0 } ?? true }
@@ -286,12 +286,12 @@ package final class StackClient {
         return true
     }
 
-    package func revoke(_ range: EgressRange) {
+    package func revokeEgress(_ range: EgressRange) {
         ranges[range] = nil
         sendCommand(.revokeRange(range))
     }
 
-    private func dropExpired() {
+    private func dropExpiredAllowances() {
         guard allowances.count + 2 > Limits.stackAllowancesMaximum else { return }
         let now = MonotonicTime.current()
         allowances = allowances.filter { $0.value.map { now < $0 } ?? true }
@@ -304,16 +304,16 @@ package final class StackClient {
         if running?.channel.send(StackChannel.Packet(bytes: command.encoded())) == false {
             return stopProcess("not accepting commands")
         }
-        flushSoon()
+        scheduleChannelFlush()
     }
 
-    private func flushSoon() {
+    private func scheduleChannelFlush() {
         guard let running, running.channel.isBlocked, !running.isFlushing else { return }
         self.running?.isFlushing = true
         events.schedule(.milliseconds(5)) { [weak self] in
             self?.running?.isFlushing = false
             self?.running?.channel.flush()
-            self?.flushSoon()
+            self?.scheduleChannelFlush()
         }
     }
 
@@ -328,11 +328,12 @@ package final class StackClient {
         }
         defer { close(processEnd) }
         generation = (generation &+ 1) & StackClient.generationMask
-        running = Running(
+        running = RunningProcess(
             channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
         guard
             events.watchLevelTriggered(
-                SocketEvents.input, of: channel, for: ReadableHandler { [weak self] in self?.readReports() })
+                SocketEventDispatcher.input, of: channel,
+                for: ReadableHandler { [weak self] in self?.readReports() })
         else { return stopProcess("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
         // Queue the allow-list before starting the process, because a frame is usually waiting and would otherwise be refused.
         queueInitialCommands()
@@ -361,8 +362,8 @@ package final class StackClient {
         guard var running else { return }
         self.running = nil
         events.unwatch(running.channel.descriptor)
-        running.channel.end()
-        settings.starter.endStack()
+        running.channel.closeAndDiscardQueue()
+        settings.starter.killStackProcess()
         completeBacklogRequest(DrainBacklog())
         guard let reason else { return }
         if MonotonicTime.current() - running.startedAt >= StackClient.goodLife {
@@ -377,7 +378,7 @@ package final class StackClient {
         isPaused = true
         events.schedule(pause) { [weak self] in
             self?.isPaused = false
-            if let self, hasStarted, running == nil { startOrAwaitFrame() }
+            if let self, hasStarted, running == nil { startProcessOrAwaitFrame() }
         }
         pause = min(pause * 2, StackClient.pauses.upperBound)
     }

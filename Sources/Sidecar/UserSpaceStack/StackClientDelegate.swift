@@ -83,5 +83,5 @@ package protocol StackStarter: AnyObject {
     /// Starts the process. `channel` is the process's end of the socket; the caller retains ownership.
     func startStack(channel: CInt) throws(SystemError)
     /// Kills the most recently started process.
-    func endStack()
+    func killStackProcess()
 }

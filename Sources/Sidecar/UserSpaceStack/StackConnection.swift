@@ -21,11 +21,11 @@ final class StackConnection {
     }
 
     /// Tells the stack to forward the socket's EOF to the workload as a FIN. Call this before shutting down the socket.
-    func finish() { stack?.finish(from: peer, to: workload) }
+    func forwardEOFAsFIN() { stack?.forwardEOFAsFIN(from: peer, to: workload) }
 
     /// Resets the workload's connection immediately.
-    func reset() { stack?.reset(from: peer, to: workload) }
+    func reset() { stack?.resetConnection(from: peer, to: workload) }
 
     /// Resets the workload's connection after delivering the data already written to the socket.
-    func resetAfterData() { stack?.resetAfterData(from: peer, to: workload) }
+    func sendResetAfterPendingData() { stack?.sendResetAfterPendingData(from: peer, to: workload) }
 }

@@ -14,7 +14,7 @@ struct TAPDevice {
     private let buffer: UnsafeMutableRawBufferPointer
     /// Whether pure ACKs are delayed while a batch of frames is read, because a later ACK may supersede them.
     private var delays = false
-    private var delayed: (acknowledgement: BareAcknowledgement, frame: [UInt8])?
+    private var delayed: (acknowledgement: PureTCPAck, frame: [UInt8])?
 
     init(descriptor: Int32) {
         self.descriptor = descriptor
@@ -44,7 +44,7 @@ struct TAPDevice {
         let count = Glibc.read(descriptor, buffer.baseAddress, buffer.count)
         guard count > 0 else { return nil }
         let frame = UnsafeMutableRawBufferPointer(rebasing: buffer[0..<count])
-        OffloadedChecksum.fillIn(frame)
+        OffloadedChecksum.writeChecksum(into: frame)
         return UnsafeRawBufferPointer(frame)
     }
 
@@ -52,10 +52,10 @@ struct TAPDevice {
 
     mutating func flushDelayedAcks() {
         delays = false
-        writeDelayed()
+        writeDelayedAck()
     }
 
-    private mutating func writeDelayed() {
+    private mutating func writeDelayedAck() {
         guard let frame = delayed?.frame else { return }
         delayed = nil
         frame.withUnsafeBytes { writeNow($0) }
@@ -63,12 +63,12 @@ struct TAPDevice {
 
     mutating func write(_ frame: UnsafeRawBufferPointer) {
         guard delays else { return writeNow(frame) }
-        let acknowledgement = BareAcknowledgement(frame.bytes)
+        let acknowledgement = PureTCPAck(frame.bytes)
         if let earlier = delayed?.acknowledgement {
             if let acknowledgement, earlier.isSuperseded(by: acknowledgement) {
                 delayed = nil
             } else {
-                writeDelayed()
+                writeDelayedAck()
             }
         }
         if let acknowledgement {

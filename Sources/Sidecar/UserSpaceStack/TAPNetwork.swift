@@ -51,10 +51,12 @@ final class TAPNetwork: StackClientDelegate {
         self.stack = stack
         refreshHostNameServers()
         if isSlirp {
-            stack.serve(driver.range.nameService)
+            stack.preauthorizeConnections(to: driver.range.nameService)
             driver.submit(.seesRefusedDials)
         }
-        for listener in listeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
+        for listener in listeners where listener.flowProtocol == .tcp {
+            stack.preauthorizeConnections(to: listener.endpoint)
+        }
         for (endpoint, until) in pendingEndpoints { allowEgress(endpoint, until) }
         for (range, until) in pendingRanges { allowEgress(range, until) }
         pendingEndpoints = []
@@ -63,7 +65,7 @@ final class TAPNetwork: StackClientDelegate {
 
     func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {
         guard let stack else { return pendingEndpoints.append((endpoint, until)) }
-        if !stack.allow(endpoint, until: until) {
+        if !stack.allowEgress(endpoint, until: until) {
             driver.logger.warning("cannot allow egress to \(endpoint)")
         }
     }
@@ -82,20 +84,22 @@ final class TAPNetwork: StackClientDelegate {
 
     func revokeEgress(_ endpoint: Endpoint) {
         pendingEndpoints.removeAll { $0.0 == endpoint }
-        stack?.revoke(endpoint)
+        stack?.revokeEgress(endpoint)
     }
 
     func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
         guard let stack else { return pendingRanges.append((range, until)) }
-        if !stack.allow(range, until: until) { driver.logger.warning("cannot allow egress to \(range)") }
+        if !stack.allowEgress(range, until: until) {
+            driver.logger.warning("cannot allow egress to \(range)")
+        }
     }
 
     func revokeEgress(_ range: EgressRange) {
         pendingRanges.removeAll { $0.0 == range }
-        stack?.revoke(range)
+        stack?.revokeEgress(range)
     }
 
-    func attach(_ device: Int32?) { tapDevice = device }
+    func attachTAPDevice(_ device: Int32?) { tapDevice = device }
 
     // MARK: TCP to virtual addresses
 
@@ -104,29 +108,31 @@ final class TAPNetwork: StackClientDelegate {
     ) {
         let listener = StackListener(destination, .tcp)
         if destination == driver.range.nameService || listeners.contains(listener) {
-            return stack.answer(id, .open)
+            return stack.answerConnectionQuery(id, .open)
         }
-        stack.answer(id, .wait)
-        answer(id, of: stack, after: RefusedConnection(source: source, destination: destination, .tcp))
+        stack.answerConnectionQuery(id, .wait)
+        answerAfterCalleeLookup(
+            id, stack: stack, dial: RefusedConnection(source: source, destination: destination, .tcp))
     }
 
     /// Approves or refuses a connection once its callee has been asked whether it serves the port.
-    private func answer(_ id: StackConnectionID, of stack: StackClient, after dial: RefusedConnection) {
-        driver.dials.hold(dial) { [unowned self, weak stack] in
+    private func answerAfterCalleeLookup(_ id: StackConnectionID, stack: StackClient, dial: RefusedConnection)
+    {
+        driver.dials.holdConnectAttempt(dial) { [unowned self, weak stack] in
             guard let stack else { return }
             if listeners.contains(StackListener(dial.destination, .tcp)) {
-                return stack.answer(id, .open)
+                return stack.answerConnectionQuery(id, .open)
             }
             // Retry for a short time in a replacement sidecar, which may not have reconnected to the callee yet.
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
                 return driver.socketEvents.schedule(.milliseconds(20)) { [self] in
-                    answer(id, of: stack, after: dial)
+                    answerAfterCalleeLookup(id, stack: stack, dial: dial)
                 }
             }
             driver.submit(.dialRefused(dial))
-            stack.answer(id, .refuse)
+            stack.answerConnectionQuery(id, .refuse)
         }
     }
 
@@ -134,10 +140,10 @@ final class TAPNetwork: StackClientDelegate {
         _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
         to destination: Endpoint
     ) {
-        if destination == driver.range.nameService { return driver.dns.server.serve(flow) }
+        if destination == driver.range.nameService { return driver.dns.server.serveTCPConnection(flow) }
         if destination == driver.range.stateEndpoint {
             if let state = driver.replica.state {
-                state.adopt(flow, from: source.description)
+                state.passConnection(flow, from: source.description)
             } else {
                 close(flow)
             }
@@ -148,7 +154,7 @@ final class TAPNetwork: StackClientDelegate {
     }
 
     func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool) {
-        driver.router.stackConnectionClosed(id, isClean: isClean)
+        driver.router.handleUserSpaceConnectionClose(id, isClean: isClean)
     }
 
     // MARK: UDP to virtual addresses
@@ -167,19 +173,19 @@ final class TAPNetwork: StackClientDelegate {
 
     /// Registers a listener on the `slirp` datapath, where it is just an entry in the stack. For other endpoints, the stack
     /// queries the sidecar before completing a connection.
-    func listen(_ address: IPAddress, _ port: ServicePort) {
+    func addListener(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
         listeners.insert(StackListener(endpoint, port.protocol))
-        if port.protocol == .tcp { stack?.serve(endpoint) }
+        if port.protocol == .tcp { stack?.preauthorizeConnections(to: endpoint) }
         guard port.protocol == .udp else { return }
-        driver.datagrams.openStackListener(at: endpoint)
+        driver.datagrams.openUserSpaceListener(at: endpoint)
     }
 
-    func unlisten(_ address: IPAddress, _ port: ServicePort) {
+    func removeListener(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
         listeners.remove(StackListener(endpoint, port.protocol))
-        if port.protocol == .tcp { stack?.withdraw(endpoint) }
-        if port.protocol == .udp { driver.datagrams.closeStackListener(at: endpoint) }
+        if port.protocol == .tcp { stack?.removePreauthorization(for: endpoint) }
+        if port.protocol == .udp { driver.datagrams.closeUserSpaceListener(at: endpoint) }
     }
 
     // MARK: Egress
@@ -196,7 +202,7 @@ final class TAPNetwork: StackClientDelegate {
 
     func orphanedConnections(of stack: StackClient) -> [FourTuple] {
         guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
-        return driver.program.connections().compactMap { connection in
+        return driver.program.tcpConnections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
             // On `veth`, connections within the mesh bypass the stack.
             let isCarried =
@@ -214,7 +220,7 @@ final class TAPNetwork: StackClientDelegate {
 
     func stack(_ stack: StackClient, ended reason: String) {
         hasLostStack = true
-        driver.router.handleStackExit()
+        driver.router.handleUserSpaceStackExit()
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
@@ -256,7 +262,7 @@ private final class LauncherStackStarter: StackStarter {
         }
     }
 
-    func endStack() {
+    func killStackProcess() {
         let message = SidecarMessage.endStack.encoded()
         _ = mesh_send(launcher, message, message.count, nil, 0)
     }

@@ -9,57 +9,59 @@ import Workloads
 
 extension UserSpaceStack {
     /// Passes the state of libslirp's buffers to `StackGate`, so that it can advance the connections that are closing. Must be
-    /// called while `PollMirror` has this round's requested events.
+    /// called while `SlirpEpollAdapter` has this round's requested events.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
-    func reviewClosingFlows(_ slirp: SlirpStack) -> Int32? {
+    func advanceClosingFlows(_ slirp: SlirpStack) -> Int32? {
         var pause: Int32?
         for flow in gate.flowsUnderReview {
             guard let descriptor = sockets[flow] else { continue }
             var queues = SocketQueues(hasToWrite: slirp.poll.hasPendingWrite(descriptor))
-            if gate.hasDeadline(flow) {
+            if gate.hasClosingDeadline(flow) {
                 queues.unread = Socket.unreadByteCount(of: descriptor)
                 queues.unacknowledged = Socket.unacknowledgedByteCount(of: descriptor)
                 queues.received = UserSpaceStack.receivedByteCount(of: descriptor) ?? 0
                 pause = pause ?? 10
             }
             if gate.hasSocketFailed(flow),
-                slirp.poll.hideFailure(of: descriptor, hasInput: queues.unread > 0),
+                slirp.poll.hideSocketErrorFromSlirp(of: descriptor, hasInput: queues.unread > 0),
                 !isTAPBlocked
             {
                 pause = 0
             }
-            perform(slirp) { $0.advanceClosing(flow, queues, at: .current(), effects: &$1) }
+            applyGateDecision(slirp) {
+                $0.advanceConnectionShutdown(flow, queues, at: .current(), effects: &$1)
+            }
         }
-        releaseFinished(slirp)
+        releaseFinishedConnections(slirp)
         if isBacklogDue { reportBacklog(slirp) }
         return pause
     }
 
     /// Handles a socket's error or hang-up before libslirp sees it.
-    func socketClosed(_ descriptor: Int32, hasError: Bool, _ slirp: SlirpStack) {
+    func handleSocketHangUp(_ descriptor: Int32, hasError: Bool, _ slirp: SlirpStack) {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
         gate.handleSocketHangUp(
             flow, hasError: hasError, hasToWrite: slirp.poll.hasPendingWrite(descriptor), at: .current())
         // Hide the failure from libslirp. After a failed write, libslirp would send a FIN to the other side or drop buffered data.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
-            _ = slirp.poll.hideFailure(of: descriptor, hasInput: false)
+            _ = slirp.poll.hideSocketErrorFromSlirp(of: descriptor, hasInput: false)
         }
     }
 
     /// Returns whether the socket received a FIN after `count` bytes (modulo 2³²), and libslirp has read them all.
-    func isAtEnd(_ flow: StackFlow, after count: UInt32) -> Bool {
+    func hasReadUpToFIN(_ flow: StackFlow, afterByteCount count: UInt32) -> Bool {
         guard let descriptor = sockets[flow], Socket.unreadByteCount(of: descriptor) == 0 else {
             return false
         }
         // A Unix socket has no byte counter. The sidecar announces its FIN with a message instead.
-        guard isOutsideConnection(flow) else { return true }
+        guard isEgressTCPFlow(flow) else { return true }
         return UserSpaceStack.receivedByteCount(of: descriptor).map(UInt32.init(truncatingIfNeeded:)) == count
             &+ 1
     }
 
     /// Returns whether the flow is a TCP connection to outside the mesh. Connections to virtual IPs use Unix sockets instead.
-    func isOutsideConnection(_ flow: StackFlow) -> Bool {
+    func isEgressTCPFlow(_ flow: StackFlow) -> Bool {
         flow.flowProtocol == .tcp && !meshRange.contains(flow.destination.address)
     }
 
@@ -72,9 +74,9 @@ extension UserSpaceStack {
     }
 
     /// Releases libslirp's state for finished connections, whose data and FINs have all been forwarded.
-    private func releaseFinished(_ slirp: SlirpStack) {
+    private func releaseFinishedConnections(_ slirp: SlirpStack) {
         for flow in gate.takeFinishedConnections() {
-            if let frame = gate.releaseFrame(flow) { feedFrame(frame, to: slirp, flow: nil) }
+            if let frame = gate.resetFrameForFinishedFlow(flow) { feedFrame(frame, to: slirp, flow: nil) }
         }
     }
 
@@ -83,26 +85,28 @@ extension UserSpaceStack {
     /// Closes the egress connections that have sent all their data, and reports the backlog of the rest to the sidecar.
     private func reportBacklog(_ slirp: SlirpStack) {
         isBacklogDue = false
-        guard gate.exchangesEnds else { return report(.settled) }
+        guard gate.exchangesEnds else { return sendReport(.settled) }
         var backlog = DrainBacklog()
         for flow in gate.egressConnections {
             guard let descriptor = sockets[flow] else { continue }
             let hasEnded: Bool = gate.hasForwardedFIN(flow)
             let unsent: Int = Socket.unsentByteCount(of: descriptor, isFinished: hasEnded)
             if hasEnded, unsent == 0 {
-                perform(slirp) { $0.close(flow, as: .finished, effects: &$1) }
+                applyGateDecision(slirp) { $0.closeConnection(flow, as: .finished, effects: &$1) }
             } else {
                 backlog += DrainBacklog(connections: 1, bytes: unsent)
             }
         }
         // Count one byte for each socket with data buffered in libslirp, which doesn't report the amount.
         backlog.bytes += sockets.values.count(where: slirp.poll.hasPendingWrite)
-        report(
+        sendReport(
             .backlog(
                 connections: UInt32(clamping: backlog.connections), bytes: UInt32(clamping: backlog.bytes)))
     }
 
     func abandonEgressConnections(_ slirp: SlirpStack) {
-        for flow in gate.egressConnections { perform(slirp) { $0.close(flow, as: .abandoned, effects: &$1) } }
+        for flow in gate.egressConnections {
+            applyGateDecision(slirp) { $0.closeConnection(flow, as: .abandoned, effects: &$1) }
+        }
     }
 }

@@ -52,7 +52,7 @@ package final class UserSpaceStack {
     private var isEnded = false
     /// Whether any socket has been opened since memory was last returned to the system.
     private var mayHoldMemory = true
-    private var churn = SocketChurn()
+    private var churn = SocketCloseRateTracker()
     private var failureAt = MonotonicTime(nanoseconds: 0)
 
     var isTAPBlocked: Bool { tap.isBlocked }
@@ -78,24 +78,25 @@ package final class UserSpaceStack {
         meshRange = VirtualAddressRange(containing: own.number)
         epoll = mesh_epoll_create()
         slirp = SlirpStack(
-            library, range: meshRange, poll: PollMirror(epoll: epoll), delegate: self)
+            library, range: meshRange, poll: SlirpEpollAdapter(epoll: epoll), delegate: self)
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 
     /// Runs the stack until the sidecar closes its socket.
     package func run() {
         guard let slirp else { return }
-        wait(for: channel.descriptor, writing: false, isKnown: false)
-        wait(for: tap.descriptor, writing: false, isKnown: false)
+        setEpollInterest(for: channel.descriptor, writing: false, isRegistered: false)
+        setEpollInterest(for: tap.descriptor, writing: false, isRegistered: false)
         feedFrame(gate.gratuitousARP, to: slirp, flow: nil)
-        report(.ready)
+        sendReport(.ready)
         while !isEnded { runRound(slirp) }
-        channel.end()
+        channel.closeAndDiscardQueue()
     }
 
     private func runRound(_ slirp: SlirpStack) {
         var reviewPause: Int32?
-        let timeLimit: Int32 = timeout(slirp.prepareToWait { reviewPause = reviewClosingFlows(slirp) })
+        let timeLimit: Int32 = pollTimeout(
+            forSlirpTimeout: slirp.registerSocketsForPolling { reviewPause = advanceClosingFlows(slirp) })
         let pause: Int32 = reviewPause.map { timeLimit < 0 ? $0 : min($0, timeLimit) } ?? timeLimit
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), pause)
         if count == 0, reviewPause == nil, isIdle, mayHoldMemory {
@@ -121,19 +122,19 @@ package final class UserSpaceStack {
         // Handle commands before libslirp reads its sockets, so that a reset command precedes the EOF of its connection.
         if readsCommands { processCommands(slirp) }
         for event in closed {
-            socketClosed(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
+            handleSocketHangUp(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
         }
         closed.removeAll(keepingCapacity: true)
         // Call libslirp even if nothing is ready. The call advances libslirp's clock, which must be current for the next frames.
-        slirp.serve(socketsToo: !tap.isBlocked)
+        slirp.runTimers(andHandleSockets: !tap.isBlocked)
         feedQueuedFrames(slirp)
         if readsFrames || isSettling { processFrames(slirp) }
         let now = MonotonicTime.current()
         if let deadline = gate.nextDeadline, deadline <= now {
-            perform(slirp) { $0.tick(at: now, effects: &$1) }
+            applyGateDecision(slirp) { $0.tick(at: now, effects: &$1) }
         }
         if wasBlocked.0 != tap.isBlocked || wasBlocked.1 != channel.isBlocked { updateEpollInterest() }
-        switch churn.churnTransition(at: now) {
+        switch churn.pollHighCloseRateChange(at: now) {
         case true?: mesh_reuse_large_buffers()
         case false?:
             mesh_map_large_buffers()
@@ -146,7 +147,7 @@ package final class UserSpaceStack {
 
     /// Returns the poll timeout in milliseconds. libslirp's one-second timeout is ignored while there are no connections, except
     /// for a single wakeup to release memory.
-    private func timeout(_ timeout: UInt32) -> Int32 {
+    private func pollTimeout(forSlirpTimeout timeout: UInt32) -> Int32 {
         var wait = !isIdle ? Int64(timeout) : mayHoldMemory ? 1000 : .max
         if let deadline = gate.nextDeadline {
             let left = (deadline - MonotonicTime.current()).milliseconds
@@ -157,7 +158,9 @@ package final class UserSpaceStack {
 
     // MARK: Waiting
 
-    private func wait(for descriptor: Int32, writing: Bool, isKnown: Bool, reading: Bool = true) {
+    private func setEpollInterest(
+        for descriptor: Int32, writing: Bool, isRegistered isKnown: Bool, reading: Bool = true
+    ) {
         var events: UInt32 = 0
         if reading { events |= UInt32(MESH_READY_IN) }
         if writing { events |= UInt32(MESH_READY_OUT) }
@@ -168,9 +171,9 @@ package final class UserSpaceStack {
 
     /// Updates the epoll interest for the TAP and the sidecar's socket, so that no frame is read while output is queued.
     private func updateEpollInterest() {
-        wait(for: channel.descriptor, writing: channel.isBlocked, isKnown: true)
-        wait(
-            for: tap.descriptor, writing: tap.isBlocked, isKnown: true,
+        setEpollInterest(for: channel.descriptor, writing: channel.isBlocked, isRegistered: true)
+        setEpollInterest(
+            for: tap.descriptor, writing: tap.isBlocked, isRegistered: true,
             reading: !tap.isBlocked && !channel.isBlocked)
     }
 
@@ -186,31 +189,33 @@ package final class UserSpaceStack {
                 isSettling = false
                 return
             }
-            process(frame, slirp, hasHeard: false)
+            processFrame(frame, slirp, hasReadCommands: false)
             feedQueuedFrames(slirp)
         }
     }
 
-    private func process(_ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasHeard: Bool) {
-        var effects = borrowEffects()
-        gate.receive(frame.bytes, at: .current(), hasHeard: hasHeard, effects: &effects)
+    private func processFrame(
+        _ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasReadCommands hasHeard: Bool
+    ) {
+        var effects = takeSpareEffectsArray()
+        gate.filterWorkloadFrame(frame.bytes, at: .current(), hasReadCommands: hasHeard, effects: &effects)
         for effect in effects { perform(effect, slirp, received: frame) }
-        returnEffects(&effects)
+        recycleEffectsArray(&effects)
     }
 
     /// Returns an empty effects array that reuses earlier storage, so that handling a frame doesn't allocate.
-    private func borrowEffects() -> [StackGate.Effect] {
+    private func takeSpareEffectsArray() -> [StackGate.Effect] {
         defer { spareEffects = [] }
         return spareEffects
     }
 
-    private func returnEffects(_ effects: inout [StackGate.Effect]) {
+    private func recycleEffectsArray(_ effects: inout [StackGate.Effect]) {
         effects.removeAll(keepingCapacity: true)
         swap(&spareEffects, &effects)
     }
 
     /// Calls `decide` on the gate, and performs the resulting effects.
-    func perform(
+    func applyGateDecision(
         _ slirp: SlirpStack, _ decide: (inout StackGate, inout [StackGate.Effect]) -> Void
     ) {
         var effects: [StackGate.Effect] = []
@@ -230,16 +235,17 @@ package final class UserSpaceStack {
             feedFrame(received, to: slirp, flow: flow)
             if !current.hasOpened {
                 let now = MonotonicTime.current()
-                perform(slirp) { $0.handleOpenFailure(flow, at: now, effects: &$1) }
+                applyGateDecision(slirp) { $0.handleSocketOpenFailure(flow, at: now, effects: &$1) }
             }
         case .inject(let frame, let flow): feedFrame(frame, to: slirp, flow: flow)
-        case .forward(let endpoint): slirp.forward(endpoint, to: "/" + UserSpaceStack.socketName)
+        case .forward(let endpoint):
+            slirp.redirectConnections(to: endpoint, toUnixSocket: "/" + UserSpaceStack.socketName)
         case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.setResetOnClose(socket, false) }
         case .transmit(let frame): frame.withUnsafeBytes { tap.write($0) }
-        case .report(let report): self.report(report)
+        case .report(let report): self.sendReport(report)
         case .hearSidecar:
             processCommands(slirp)
-            if let received { process(received, slirp, hasHeard: true) }
+            if let received { processFrame(received, slirp, hasReadCommands: true) }
         }
     }
 
@@ -249,7 +255,7 @@ package final class UserSpaceStack {
 
     private func feedFrame(_ frame: UnsafeRawBufferPointer, to slirp: SlirpStack, flow: StackFlow?) {
         current = (flow, false)
-        slirp.input(frame)
+        slirp.inputFrame(frame)
         current.flow = nil
     }
 
@@ -284,27 +290,31 @@ package final class UserSpaceStack {
         let now = MonotonicTime.current()
         switch command {
         case .answer(let id, let answer):
-            perform(slirp) { $0.handleSidecarAnswer(id, answer, at: now, effects: &$1) }
-        case .serve(let endpoint): gate.preauthorize(endpoint)
+            applyGateDecision(slirp) { $0.handleSidecarAnswer(id, answer, at: now, effects: &$1) }
+        case .serve(let endpoint): gate.preauthorizeConnections(to: endpoint)
         case .withdraw(let endpoint): gate.removePreauthorization(endpoint)
-        case .datagram(let tuple, let data): perform(slirp) { $0.deliver(tuple, data, effects: &$1) }
-        case .unreachable(let tuple): perform(slirp) { $0.sendPortUnreachable(tuple, effects: &$1) }
-        case .reset(let tuple): perform(slirp) { $0.reset(tuple, effects: &$1) }
-        case .resetAfterData(let tuple): gate.resetAfterData(tuple, at: now)
-        case .finish(let tuple): perform(slirp) { $0.handlePeerFIN(tuple, effects: &$1) }
+        case .datagram(let tuple, let data):
+            applyGateDecision(slirp) { $0.deliverDatagramToWorkload(tuple, data, effects: &$1) }
+        case .unreachable(let tuple): applyGateDecision(slirp) { $0.sendPortUnreachable(tuple, effects: &$1) }
+        case .reset(let tuple): applyGateDecision(slirp) { $0.resetConnection(tuple, effects: &$1) }
+        case .resetAfterData(let tuple): gate.scheduleResetAfterPendingData(tuple, at: now)
+        case .finish(let tuple): applyGateDecision(slirp) { $0.handlePeerFIN(tuple, effects: &$1) }
         case .exchangeEnds: gate.exchangesEnds = true
         case .abandon: abandonEgressConnections(slirp)
         case .revoke(let endpoint, let flowProtocol):
-            perform(slirp) { $0.revoke(endpoint, flowProtocol, at: now, effects: &$1) }
+            applyGateDecision(slirp) { $0.revokeEgress(endpoint, flowProtocol, at: now, effects: &$1) }
         case .allow(let endpoint, let flowProtocol, let until):
-            guard mayAllow(endpoint.address, until), gate.allow(endpoint, flowProtocol, until: until, at: now)
+            guard mayAllowEgress(to: endpoint.address, until: until),
+                gate.allowEgress(endpoint, flowProtocol, until: until, at: now)
             else { return UserSpaceStack.log("cannot allow egress to \(endpoint)") }
-        case .revokeRange(let range): perform(slirp) { $0.revoke(range, at: now, effects: &$1) }
+        case .revokeRange(let range):
+            applyGateDecision(slirp) { $0.revokeEgress(range, at: now, effects: &$1) }
         case .settle: isSettling = true
-        case .disown(let tuple): perform(slirp) { $0.resetOrphanedConnection(tuple, effects: &$1) }
+        case .disown(let tuple): applyGateDecision(slirp) { $0.resetOrphanedConnection(tuple, effects: &$1) }
         case .allowRange(let range, let until):
             let address = range.addresses.singleAddress?.v4.map(IPv4Address.init(number:))
-            guard address.map({ mayAllow($0, until) }) ?? true, gate.allow(range, until: until, at: now)
+            guard address.map({ mayAllowEgress(to: $0, until: until) }) ?? true,
+                gate.allowEgress(range, until: until, at: now)
             else { return UserSpaceStack.log("cannot allow egress to \(range)") }
         }
     }
@@ -321,23 +331,23 @@ package final class UserSpaceStack {
 
     /// Returns false for a time-limited allowance to one of this host's addresses. Such allowances come from DNS answers, and the
     /// owner of a name could point it at this host.
-    private func mayAllow(_ address: IPv4Address, _ until: MonotonicTime?) -> Bool {
+    private func mayAllowEgress(to address: IPv4Address, until: MonotonicTime?) -> Bool {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }
 
-    func report(_ report: StackReport, flow: Int32 = -1) {
+    func sendReport(_ report: StackReport, flow: Int32 = -1) {
         // Drop the report if the queue is full, which means that the sidecar hasn't read for a long time. The effect is like
         // packet loss.
         _ = channel.send(StackChannel.Packet(bytes: report.encoded(), flow: flow))
         if channel.isBlocked { updateEpollInterest() }
     }
 
-    private func accept(_ id: StackConnectionID, _ flow: StackFlow) {
+    private func acceptAndReportFlow(_ id: StackConnectionID, _ flow: StackFlow) {
         let accepted = mesh_accept_own(listener)
         guard accepted >= 0 else {
             return UserSpaceStack.log("can't accept the connection to \(flow.destination): error \(errno)")
         }
-        report(.flow(id, gate.tuple(of: flow)), flow: accepted)
+        sendReport(.flow(id, gate.tuple(of: flow)), flow: accepted)
     }
 
     // MARK: Socket name and logging
@@ -351,10 +361,10 @@ package final class UserSpaceStack {
 }
 
 extension UserSpaceStack: SlirpDelegate {
-    func slirpWrote(_ frame: UnsafeRawBufferPointer) {
+    func slirpDidEmitFrame(_ frame: UnsafeRawBufferPointer) {
         let verdict: StackGate.FrameVerdict = gate.filterSlirpFrame(frame.bytes, at: .current()) {
             flow, count in
-            isAtEnd(flow, after: count)
+            hasReadUpToFIN(flow, afterByteCount: count)
         }
         switch verdict {
         case .pass: tap.write(frame)
@@ -364,34 +374,34 @@ extension UserSpaceStack: SlirpDelegate {
         }
     }
 
-    func slirpOpened(_ descriptor: Int32) {
+    func slirpDidOpenSocket(_ descriptor: Int32) {
         if let flow = current.flow {
             flows[descriptor] = flow
             sockets[flow] = descriptor
-            if isOutsideConnection(flow) { Socket.setResetOnClose(descriptor) }
+            if isEgressTCPFlow(flow) { Socket.setResetOnClose(descriptor) }
         }
         current.hasOpened = true
         mayHoldMemory = true
         var effects: [StackGate.Effect] = []
         let question = gate.handleSocketOpened(current.flow, at: .current(), effects: &effects)
-        for case .report(let report) in effects { self.report(report) }
+        for case .report(let report) in effects { self.sendReport(report) }
         guard let question, let flow = current.flow else { return }
-        accept(question, flow)
+        acceptAndReportFlow(question, flow)
     }
 
-    func slirpWillClose(_ descriptor: Int32) {
+    func slirpWillCloseSocket(_ descriptor: Int32) {
         churn.recordClose()
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
-        if let flow, isOutsideConnection(flow), gate.outcome(of: flow) != .finished {
+        if let flow, isEgressTCPFlow(flow), gate.closeCause(of: flow) != .finished {
             Socket.setResetOnClose(descriptor)
         }
         var effects: [StackGate.Effect] = []
         gate.handleSocketClosed(flow, at: .current(), effects: &effects)
-        for case .report(let report) in effects { self.report(report) }
+        for case .report(let report) in effects { self.sendReport(report) }
     }
 
-    func slirpComplained(_ message: String) {
+    func slirpDidReportError(_ message: String) {
         // The workload decides how often this happens, so at most one line a second is logged.
         let now = MonotonicTime.current()
         guard now - failureAt >= .seconds(1) else { return }

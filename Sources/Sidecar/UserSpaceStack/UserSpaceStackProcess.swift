@@ -35,7 +35,9 @@ package enum UserSpaceStackProcess {
             UserSpaceStack.log("can't load libslirp: \(error); install the package libslirp0")
             return StackProcessInterface.missingLibraryCode
         }
-        guard let (listener, flowsMaximum) = confine(forwards: datapath == .slirp) else { return 125 }
+        guard let (listener, flowsMaximum) = enterSandbox(createsListener: datapath == .slirp) else {
+            return 125
+        }
         guard
             let stack = UserSpaceStack(
                 library, own: own, hardware: hardware, datapath: datapath, flowsMaximum: flowsMaximum,
@@ -54,7 +56,8 @@ package enum UserSpaceStackProcess {
 
     /// Enters the sandbox, except for the seccomp filter. Returns the listener (-1 if there is none) and the maximum number of
     /// libslirp sockets, or nil after logging a failure.
-    package static func confine(forwards: Bool) -> (listener: Int32, flowsMaximum: Int)? {
+    package static func enterSandbox(createsListener forwards: Bool) -> (listener: Int32, flowsMaximum: Int)?
+    {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let wanted = Limits.stackFlowsMaximum + Limits.stackDescriptorsSpare

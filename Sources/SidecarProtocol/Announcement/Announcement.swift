@@ -63,7 +63,7 @@ package struct Announcement: Hashable, Sendable {
 
     /// Signs the announcement and returns the bytes to publish. Throws if receivers would reject the encoding.
     package func signed(by key: SigningKeyPair) throws(AnnouncementError) -> [UInt8] {
-        let bytes = SignedBytes(body: body(), context: .announcement, signedBy: key).encoded()
+        let bytes = SignedBytes(body: encodedBody(), context: .announcement, signedBy: key).encoded()
         _ = try Announcement(canonical: bytes)
         return bytes
     }
@@ -113,7 +113,7 @@ package struct Announcement: Hashable, Sendable {
 
     /// Whether this announcement only extends the lifetime of `other`: incarnation, certificate, endpoints, versions,
     /// capabilities and extensions are the same.
-    func renews(_ other: Announcement) -> Bool {
+    func isRenewal(of other: Announcement) -> Bool {
         incarnation == other.incarnation && certificateHash == other.certificateHash
             && endpoints == other.endpoints && versions == other.versions
             && capabilities == other.capabilities && extensions == other.extensions
@@ -123,7 +123,7 @@ package struct Announcement: Hashable, Sendable {
 // MARK: - Encoding
 
 extension Announcement {
-    private enum Key {
+    private enum AnnouncementFieldKey {
         static let topic: UInt64 = 2
         static let identity: UInt64 = 3
         static let instance: UInt64 = 4
@@ -140,24 +140,24 @@ extension Announcement {
     }
 
     /// Returns the bytes that are signed. Optional fields are omitted if they are zero or empty.
-    private func body() -> [UInt8] {
+    private func encodedBody() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
-        written.known[Key.topic] = .bytes(topic.bytes)
-        written.known[Key.identity] = .text(identity.description)
-        written.known[Key.instance] = .bytes(instance.bytes)
-        written.known[Key.incarnation] = .unsigned(incarnation)
-        written.known[Key.sequence] = .unsigned(sequence)
-        written.known[Key.timeToLive] = .unsigned(timeToLive.milliseconds)
-        written.known[Key.endpoints] = .byteStrings(endpoints.map(\.packed))
-        written.known[Key.staticKey] = .bytes(staticKey.bytes)
-        written.known[Key.versions] = .array([
+        written.known[AnnouncementFieldKey.topic] = .bytes(topic.bytes)
+        written.known[AnnouncementFieldKey.identity] = .text(identity.description)
+        written.known[AnnouncementFieldKey.instance] = .bytes(instance.bytes)
+        written.known[AnnouncementFieldKey.incarnation] = .unsigned(incarnation)
+        written.known[AnnouncementFieldKey.sequence] = .unsigned(sequence)
+        written.known[AnnouncementFieldKey.timeToLive] = .unsigned(timeToLive.milliseconds)
+        written.known[AnnouncementFieldKey.endpoints] = .byteStrings(endpoints.map(\.packed))
+        written.known[AnnouncementFieldKey.staticKey] = .bytes(staticKey.bytes)
+        written.known[AnnouncementFieldKey.versions] = .array([
             .unsigned(UInt64(versions.lowerBound)), .unsigned(UInt64(versions.upperBound)),
         ])
-        written.known[Key.capabilities] = capabilities == 0 ? nil : .unsigned(capabilities)
-        written.known[Key.load] = load == 0 ? nil : .unsigned(UInt64(load))
-        written.known[Key.extensions] =
+        written.known[AnnouncementFieldKey.capabilities] = capabilities == 0 ? nil : .unsigned(capabilities)
+        written.known[AnnouncementFieldKey.load] = load == 0 ? nil : .unsigned(UInt64(load))
+        written.known[AnnouncementFieldKey.extensions] =
             extensions.isEmpty ? nil : .textKeyedMap(extensions, as: CBOR.bytes)
-        written.known[Key.certificateHash] = .bytes(certificateHash)
+        written.known[AnnouncementFieldKey.certificateHash] = .bytes(certificateHash)
         return written.encoded()
     }
 
@@ -170,39 +170,45 @@ extension Announcement {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: signed.body, of: "announcement", keys: Key.topic...Key.certificateHash)
+                canonical: signed.body, of: "announcement",
+                keys: AnnouncementFieldKey.topic...AnnouncementFieldKey.certificateHash)
         } catch { throw AnnouncementError(error) }
         do { try self.init(fields: read.known) } catch { throw AnnouncementError(error) }
         version = read.version
         unknown = read.unknown
         self.signed = signed
         // Reject a non-canonical encoding, because each value must have exactly one.
-        guard body() == signed.body else { throw .invalid(field: "encoding") }
+        guard encodedBody() == signed.body else { throw .invalid(field: "encoding") }
     }
 
     private init(fields: CBORFields) throws(CBORError) {
-        topic = try fields.bytes(Key.topic, "topic", as: TopicID.init)
-        identity = try fields.text(Key.identity, "identity", as: SPIFFEIdentity.init(parsing:))
-        instance = try fields.bytes(Key.instance, "instance", as: InstanceID.init)
-        staticKey = try fields.bytes(Key.staticKey, "static key", as: X25519PublicKey.init)
-        certificateHash = try fields.bytes(Key.certificateHash, "certificate hash", count: 32)
-        incarnation = try fields.unsigned(Key.incarnation, "incarnation")
-        sequence = try fields.unsigned(Key.sequence, "sequence")
+        topic = try fields.bytes(AnnouncementFieldKey.topic, "topic", as: TopicID.init)
+        identity = try fields.text(
+            AnnouncementFieldKey.identity, "identity", as: SPIFFEIdentity.init(parsing:))
+        instance = try fields.bytes(AnnouncementFieldKey.instance, "instance", as: InstanceID.init)
+        staticKey = try fields.bytes(AnnouncementFieldKey.staticKey, "static key", as: X25519PublicKey.init)
+        certificateHash = try fields.bytes(
+            AnnouncementFieldKey.certificateHash, "certificate hash", count: 32)
+        incarnation = try fields.unsigned(AnnouncementFieldKey.incarnation, "incarnation")
+        sequence = try fields.unsigned(AnnouncementFieldKey.sequence, "sequence")
         timeToLive = try fields.duration(
-            Key.timeToLive, "time to live", maximum: Limits.announcementLifeMaximum)
+            AnnouncementFieldKey.timeToLive, "time to live", maximum: Limits.announcementLifeMaximum)
         try fields.require(timeToLive.milliseconds > 0, "time to live")
-        endpoints = try fields.endpoints(Key.endpoints)
+        endpoints = try fields.endpoints(AnnouncementFieldKey.endpoints)
         try fields.require(!endpoints.isEmpty, "endpoints")
-        let range = try CBORFields(array: fields[Key.versions], of: "versions", count: 2)
+        let range = try CBORFields(array: fields[AnnouncementFieldKey.versions], of: "versions", count: 2)
         try range.require(range.unsigned(0) <= range.unsigned(1))
         versions = try range.integer(0)...range.integer(1)
-        if fields.has(Key.capabilities) {
-            capabilities = try fields.unsigned(Key.capabilities, "capabilities")
+        if fields.has(AnnouncementFieldKey.capabilities) {
+            capabilities = try fields.unsigned(AnnouncementFieldKey.capabilities, "capabilities")
         }
-        if fields.has(Key.load) { load = try fields.integer(Key.load, "load") }
-        if fields.has(Key.extensions) {
+        if fields.has(AnnouncementFieldKey.load) {
+            load = try fields.integer(AnnouncementFieldKey.load, "load")
+        }
+        if fields.has(AnnouncementFieldKey.extensions) {
             extensions = try fields.textKeyedMap(
-                Key.extensions, "extensions", atMost: Limits.announcementExtensionsMaximum, as: \.asBytes)
+                AnnouncementFieldKey.extensions, "extensions", atMost: Limits.announcementExtensionsMaximum,
+                as: \.asBytes)
         }
     }
 }

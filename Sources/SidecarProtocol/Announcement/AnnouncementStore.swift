@@ -19,7 +19,7 @@ import Primitives
 
 package struct AnnouncementStore: Sendable {
     /// A verified chain, and the topics that its leaf may announce on.
-    package struct Chain: Sendable {
+    package struct VerifiedCertificateChain: Sendable {
         package let verified: VerifiedIdentity
         package let topics: [TopicID]
 
@@ -73,14 +73,14 @@ package struct AnnouncementStore: Sendable {
         var until: MonotonicTime { arrived + Limits.nodeWaitingLife }
     }
 
-    package enum Verdict: Equatable, Sendable {
+    package enum AnnouncementAcceptResult: Equatable, Sendable {
         /// The announcement is new. It was stored, and should be relayed.
         case stored(Announcement)
         /// The announcement is already known, expired, or older than the stored one.
         case stale
         /// The announcement is queued until its certificate arrives. The node must request the certificate.
         case waits(certificateHash: [UInt8])
-        case refused(StoreRefusal)
+        case refused(AnnouncementStoreError)
     }
 
     private var bundle: TrustBundle
@@ -88,7 +88,7 @@ package struct AnnouncementStore: Sendable {
     /// The topic on which hosts announce themselves.
     package let hostsTopic: TopicID
     private let capacity: NodeCapacity
-    private var chains: [[UInt8]: Chain] = [:]
+    private var chains: [[UInt8]: VerifiedCertificateChain] = [:]
     private var entries: [TopicID: [InstanceID: Entry]] = [:]
     private var waiting: [PendingAnnouncement] = []
     package private(set) var memories: [InstanceID: InstanceRecord]
@@ -128,7 +128,7 @@ package struct AnnouncementStore: Sendable {
     package var certificateCount: Int { chains.count }
     package var tombstoneCount: Int { memories.values.count { $0.tombstone != nil } }
 
-    package func chain(_ hash: [UInt8]) -> Chain? { chains[hash] }
+    package func certificateChain(leafHash hash: [UInt8]) -> VerifiedCertificateChain? { chains[hash] }
 
     package func announcements(on topic: TopicID) -> [Entry] {
         entries[topic].map { Array($0.values) } ?? []
@@ -152,23 +152,23 @@ package struct AnnouncementStore: Sendable {
     }
 
     /// The key IDs of the issuers under which an instance is announced.
-    package func issuers(announcing instance: InstanceID) -> [[UInt8]] {
+    package func issuerKeyIDs(announcing instance: InstanceID) -> [[UInt8]] {
         entries(of: instance).compactMap { chains[$0.announcement.certificateHash]?.leaf.issuerKeyID }
     }
 
     package var storedTombstones: [StoredTombstone] { memories.values.compactMap(\.tombstone) }
 
-    package func burials(on topic: TopicID) -> [StoredTombstone] {
+    package func tombstones(on topic: TopicID) -> [StoredTombstone] {
         storedTombstones.filter { $0.topics.contains(topic) }
     }
 
     /// Returns the gossip update ID of a signed message: the first 8 bytes of its SHA-256 hash.
-    package static func updateID(of signed: [UInt8]) -> UpdateID {
+    package static func gossipUpdateID(of signed: [UInt8]) -> UpdateID {
         SHA256.hash(signed).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 }
 
-package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
+package enum AnnouncementStoreError: Error, Equatable, Sendable, CustomStringConvertible {
     case certificate(CertificateError)
     case untrusted(TrustError)
     case announcement(AnnouncementError)
@@ -193,7 +193,7 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     }
 }
 
-extension StoreRefusal {
+extension AnnouncementStoreError {
     /// Whether the refusal indicates a forgery: no honest node would have relayed the announcement, whichever trust bundle it has.
     package var isForgery: Bool {
         switch self {
@@ -211,9 +211,9 @@ extension StoreRefusal {
 
 extension AnnouncementStore {
     /// Verifies a certificate chain and caches it, so that announcements that refer to it can be verified.
-    package mutating func addChain(
+    package mutating func addCertificateChain(
         leaf: [UInt8], issuer: [UInt8], at now: Now
-    ) throws(StoreRefusal) -> Chain {
+    ) throws(AnnouncementStoreError) -> VerifiedCertificateChain {
         let leafHash = SHA256.hash(leaf)
         if let known = chains[leafHash], known.isValid(at: now.wall) { return known }
         let chain = try verify(leaf: leaf, issuer: issuer, at: now)
@@ -226,7 +226,9 @@ extension AnnouncementStore {
     }
 
     /// Verifies a certificate chain without caching it.
-    package func verify(leaf: [UInt8], issuer: [UInt8], at now: Now) throws(StoreRefusal) -> Chain {
+    package func verify(leaf: [UInt8], issuer: [UInt8], at now: Now) throws(AnnouncementStoreError)
+        -> VerifiedCertificateChain
+    {
         let pair: CertificateChain
         do {
             pair = CertificateChain(
@@ -234,11 +236,11 @@ extension AnnouncementStore {
         } catch { throw .certificate(error) }
         let verified: VerifiedIdentity
         do { verified = try bundle.verify(pair, at: now.wall) } catch { throw .untrusted(error) }
-        return Chain(
+        return VerifiedCertificateChain(
             verified: verified, topics: pair.leaf.topics.map { TopicID(name: $0, key: discoveryKey) })
     }
 
-    /// Removes and returns the announcements that were waiting for this certificate. Pass each of them to `accept` again.
+    /// Removes and returns the announcements that were waiting for this certificate. Pass each of them to `verifyAndStoreAnnouncement` again.
     package mutating func takePendingAnnouncements(
         for certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
@@ -258,7 +260,7 @@ extension AnnouncementStore {
     }
 }
 
-extension AnnouncementStore.Chain {
+extension AnnouncementStore.VerifiedCertificateChain {
     package func isValid(at now: WallTime) -> Bool {
         now < verified.validUntil + Limits.peerClockSkew
     }
@@ -269,9 +271,9 @@ extension AnnouncementStore.Chain {
 extension AnnouncementStore {
     /// Verifies an announcement without storing it. Returns nil if its certificate is unknown. This lets all announcements of a
     /// local registration be checked before any of them is stored.
-    package func check(
+    package func verifyAnnouncement(
         _ bytes: [UInt8], at now: Now
-    ) throws(StoreRefusal) -> (Announcement, Chain)? {
+    ) throws(AnnouncementStoreError) -> (Announcement, VerifiedCertificateChain)? {
         let announcement: Announcement
         do { announcement = try Announcement(canonical: bytes) } catch { throw .announcement(error) }
         guard let chain = chains[announcement.certificateHash] else { return nil }
@@ -297,11 +299,11 @@ extension AnnouncementStore {
     /// Verifies an announcement and stores it if it is new.
     ///
     /// - Parameter age: how long other nodes have already held the announcement.
-    package mutating func accept(
+    package mutating func verifyAndStoreAnnouncement(
         _ bytes: [UInt8], age: MonotonicTime.Duration = .seconds(0), at now: Now
-    ) -> Verdict {
+    ) -> AnnouncementAcceptResult {
         do {
-            guard let (announcement, chain) = try check(bytes, at: now) else {
+            guard let (announcement, chain) = try verifyAnnouncement(bytes, at: now) else {
                 return queueForCertificate(bytes, age: age, at: now)
             }
             guard age < announcement.timeToLive else { return .stale }
@@ -317,9 +319,9 @@ extension AnnouncementStore {
                 at: now.monotonic)
             memories[announcement.instance]?.topics.insert(announcement.topic)
             entries[announcement.topic, default: [:]][announcement.instance] = Entry(
-                announcement: announcement, bytes: bytes, id: AnnouncementStore.updateID(of: bytes),
+                announcement: announcement, bytes: bytes, id: AnnouncementStore.gossipUpdateID(of: bytes),
                 expires: expires,
-                isRenewal: known.map { announcement.renews($0.announcement) } ?? false,
+                isRenewal: known.map { announcement.isRenewal(of: $0.announcement) } ?? false,
                 arrived: now.monotonic, ageAtArrival: age)
             if known == nil { announcementCount += 1 }
             nextExpiry = min(nextExpiry ?? expires, expires)
@@ -330,7 +332,7 @@ extension AnnouncementStore {
     }
 
     private mutating func queueForCertificate(_ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now)
-        -> Verdict
+        -> AnnouncementAcceptResult
     {
         guard let announcement = try? Announcement(canonical: bytes) else { return .stale }
         guard waiting.count < capacity.waiting else {
@@ -347,7 +349,7 @@ extension AnnouncementStore {
     /// Records that the instance has reached this incarnation, and retains that fact at least until `until`.
     private mutating func recordIncarnation(
         _ instance: InstanceID, incarnation: UInt64, until: MonotonicTime, at now: MonotonicTime
-    ) throws(StoreRefusal) {
+    ) throws(AnnouncementStoreError) {
         guard var memory = memories[instance] else {
             if memories.count >= capacity.instances { evictOldestInstances(at: now) }
             guard memories.count < capacity.instances else {
@@ -381,8 +383,8 @@ extension AnnouncementStore {
     ///
     /// - Parameter chain: the verified chain of the leaf that signed the tombstone.
     package mutating func applyTombstone(
-        _ bytes: [UInt8], chain: Chain, at now: MonotonicTime
-    ) throws(StoreRefusal) -> StoredTombstone? {
+        _ bytes: [UInt8], chain: VerifiedCertificateChain, at now: MonotonicTime
+    ) throws(AnnouncementStoreError) -> StoredTombstone? {
         let tombstone: Tombstone
         do {
             tombstone = try Tombstone(canonical: bytes)
@@ -399,7 +401,7 @@ extension AnnouncementStore {
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
         let burial = StoredTombstone(
-            tombstone: tombstone, bytes: bytes, id: AnnouncementStore.updateID(of: bytes),
+            tombstone: tombstone, bytes: bytes, id: AnnouncementStore.gossipUpdateID(of: bytes),
             leaf: chain.leaf.encoded,
             issuer: chain.issuer.encoded, topics: chain.topics)
         memories[tombstone.instance]?.tombstone = burial
@@ -424,7 +426,7 @@ extension AnnouncementStore {
             else { return }
             // Skip tombstones of instances that couldn't announce on any topic, which earlier nodes also saved.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
-                let chain = try? addChain(leaf: end.leaf, issuer: end.issuer, at: now)
+                let chain = try? addCertificateChain(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }
             _ = try? applyTombstone(end.bytes, chain: chain, at: now.monotonic)
         }

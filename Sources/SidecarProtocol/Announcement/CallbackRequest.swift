@@ -28,9 +28,9 @@ package struct CallbackID: Hashable, Sendable {
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
     /// Returns the first message that the callee sends on a callback connection. The message carries this ID.
-    package func firstFlight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
-        let versions = Preamble.versions
-        let preamble = Preamble(
+    package func firstHandshakeMessage(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
+        let versions = HandshakePreamble.versions
+        let preamble = HandshakePreamble(
             pattern: .called, offered: versions, chosen: versions.upperBound, domain: domain,
             topic: TopicID(bytes)!)
         return FirstFlight.encode(preamble, message: [], key: FirstFlight.tagKey(discoveryKey: key.bytes))
@@ -60,10 +60,11 @@ package struct CallbackRequest: Hashable, Sendable {
     /// - Parameters:
     ///   - caller: the credential of the requesting sidecar.
     ///   - ephemeral: a fresh key pair that is used for this request only.
-    package func sealed(
+    package func signAndEncrypt(
         to callee: X25519PublicKey, by caller: Credential, ephemeral: X25519KeyPair
     ) throws(NoiseError) -> [UInt8] {
-        let signed = SignedBytes(body: body(), context: .callRequest, signedBy: caller.signingKey).encoded()
+        let signed = SignedBytes(body: encodedBody(), context: .callRequest, signedBy: caller.signingKey)
+            .encoded()
         let issuer = caller.chain.first?.encoded ?? []
         let payload = CBOR.array([.bytes(signed), .bytes(caller.certificate.encoded), .bytes(issuer)])
         var state = HandshakeState(
@@ -75,7 +76,7 @@ package struct CallbackRequest: Hashable, Sendable {
     /// Decrypts a request, and verifies the caller's certificate chain and signature.
     ///
     /// - Parameter keys: the static key pairs that the callee has announced.
-    package static func opened(
+    package static func decryptAndVerify(
         _ sealed: [UInt8], by keys: [X25519KeyPair], trusting bundle: TrustBundle, at now: WallTime
     ) throws(CallbackRefusal) -> (CallbackRequest, VerifiedIdentity) {
         guard sealed.count <= Limits.callRequestBytesMaximum else { throw .unreadable }
@@ -103,29 +104,32 @@ package struct CallbackRequest: Hashable, Sendable {
 
     // MARK: Encoding
 
-    private enum Key {
+    private enum CallbackRequestFieldKey {
         static let number: UInt64 = 2
         static let callee: UInt64 = 3
         static let endpoints: UInt64 = 4
         static let time: UInt64 = 5
     }
 
-    private func body() -> [UInt8] {
+    private func encodedBody() -> [UInt8] {
         var written = VersionedFields()
-        written.known[Key.number] = .bytes(number.bytes)
-        written.known[Key.callee] = .bytes(callee.bytes)
-        written.known[Key.endpoints] = .byteStrings(endpoints.map(\.packed))
-        written.known[Key.time] = time.item
+        written.known[CallbackRequestFieldKey.number] = .bytes(number.bytes)
+        written.known[CallbackRequestFieldKey.callee] = .bytes(callee.bytes)
+        written.known[CallbackRequestFieldKey.endpoints] = .byteStrings(endpoints.map(\.packed))
+        written.known[CallbackRequestFieldKey.time] = time.item
         return written.encoded()
     }
 
     init(body: [UInt8]) throws {
-        let fields = try VersionedFields(canonical: body, of: "call request", keys: Key.number...Key.time)
-            .known
-        number = try fields.bytes(Key.number, "number", as: CallbackID.init)
-        callee = try fields.bytes(Key.callee, "callee", as: InstanceID.init)
-        time = try fields.wallTime(Key.time, "time")
-        endpoints = try fields.endpoints(Key.endpoints)
+        let fields = try VersionedFields(
+            canonical: body, of: "call request",
+            keys: CallbackRequestFieldKey.number...CallbackRequestFieldKey.time
+        )
+        .known
+        number = try fields.bytes(CallbackRequestFieldKey.number, "number", as: CallbackID.init)
+        callee = try fields.bytes(CallbackRequestFieldKey.callee, "callee", as: InstanceID.init)
+        time = try fields.wallTime(CallbackRequestFieldKey.time, "time")
+        endpoints = try fields.endpoints(CallbackRequestFieldKey.endpoints)
         try fields.require((1...Limits.callEndpointsMaximum).contains(endpoints.count), "endpoints")
     }
 }

@@ -34,7 +34,7 @@ package struct Tombstone: Hashable, Sendable {
 
     /// Signs the tombstone, and returns the bytes to register with the node.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
-        SignedBytes(body: body(), context: .tombstone, signedBy: key).encoded()
+        SignedBytes(body: encodedBody(), context: .tombstone, signedBy: key).encoded()
     }
 
     /// Throws unless the tombstone was signed by the instance that it names.
@@ -56,7 +56,7 @@ package struct Tombstone: Hashable, Sendable {
 // MARK: - Encoding
 
 extension Tombstone {
-    private enum Key {
+    private enum TombstoneFieldKey {
         static let instance: UInt64 = 2
         static let incarnation: UInt64 = 3
         static let sequence: UInt64 = 4
@@ -64,13 +64,13 @@ extension Tombstone {
         static let notAfter: UInt64 = 6
     }
 
-    private func body() -> [UInt8] {
+    private func encodedBody() -> [UInt8] {
         var written = VersionedFields()
-        written.known[Key.instance] = .bytes(instance.bytes)
-        written.known[Key.incarnation] = .unsigned(incarnation)
-        written.known[Key.sequence] = .unsigned(sequence)
-        written.known[Key.certificateHash] = .bytes(certificateHash)
-        written.known[Key.notAfter] = notAfter.item
+        written.known[TombstoneFieldKey.instance] = .bytes(instance.bytes)
+        written.known[TombstoneFieldKey.incarnation] = .unsigned(incarnation)
+        written.known[TombstoneFieldKey.sequence] = .unsigned(sequence)
+        written.known[TombstoneFieldKey.certificateHash] = .bytes(certificateHash)
+        written.known[TombstoneFieldKey.notAfter] = notAfter.item
         return written.encoded()
     }
 
@@ -83,15 +83,17 @@ extension Tombstone {
         let fields: CBORFields
         do {
             fields = try VersionedFields(
-                canonical: signed.body, of: "tombstone", keys: Key.instance...Key.notAfter
+                canonical: signed.body, of: "tombstone",
+                keys: TombstoneFieldKey.instance...TombstoneFieldKey.notAfter
             ).known
         } catch { throw AnnouncementError(error) }
         do throws(CBORError) {
-            instance = try fields.bytes(Key.instance, "instance", as: InstanceID.init)
-            incarnation = try fields.unsigned(Key.incarnation, "incarnation")
-            sequence = try fields.unsigned(Key.sequence, "sequence")
-            certificateHash = try fields.bytes(Key.certificateHash, "certificate hash", count: 32)
-            notAfter = try fields.wallTime(Key.notAfter, "not-after")
+            instance = try fields.bytes(TombstoneFieldKey.instance, "instance", as: InstanceID.init)
+            incarnation = try fields.unsigned(TombstoneFieldKey.incarnation, "incarnation")
+            sequence = try fields.unsigned(TombstoneFieldKey.sequence, "sequence")
+            certificateHash = try fields.bytes(
+                TombstoneFieldKey.certificateHash, "certificate hash", count: 32)
+            notAfter = try fields.wallTime(TombstoneFieldKey.notAfter, "not-after")
         } catch { throw AnnouncementError(error) }
         self.signed = signed
     }

@@ -29,7 +29,7 @@ package struct Decision: Hashable, Sendable {
 /// Authorizes a sidecar's flows from its configuration, certificate and policy. Every change to these increments the decision
 /// epoch, which invalidates existing permits.
 package struct Authorizer {
-    package let gate: DecisionGate
+    package let gate: DecisionEpochCounter
     @Boxed package private(set) var configuration: WorkloadConfiguration
     private var rules: ConfiguredRules
     /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
@@ -85,32 +85,32 @@ package struct Authorizer {
         package var workload: WorkloadName { subject.workload }
     }
 
-    package init(configuration: WorkloadConfiguration, gate: DecisionGate) {
+    package init(configuration: WorkloadConfiguration, gate: DecisionEpochCounter) {
         self.configuration = configuration
         self.gate = gate
         rules = ConfiguredRules(configuration)
     }
 
-    package mutating func adopt(_ configuration: WorkloadConfiguration) {
+    package mutating func setConfiguration(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
         rules = ConfiguredRules(configuration)
         gate.advanceEpoch()
     }
 
-    package mutating func adopt(found: [ServicePort]) {
+    package mutating func setDiscoveredPorts(_ found: [ServicePort]) {
         self.found = found
         gate.advanceEpoch()
     }
 
     package var servedPorts: [ServicePort] { rules.serves ?? found }
 
-    package mutating func adopt(_ standing: OwnCertificateState) {
+    package mutating func setOwnCertificateState(_ standing: OwnCertificateState) {
         guard standing != self.standing else { return }
         self.standing = standing
         gate.advanceEpoch()
     }
 
-    package mutating func adopt(_ policy: PolicyInForce) {
+    package mutating func setPolicy(_ policy: PolicyInForce) {
         self.policy = policy
         gate.advanceEpoch()
     }
@@ -162,8 +162,8 @@ extension Authorizer {
         let named = configurationDecision(peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
         if let refusal = sessionDenial(of: peer, at: now) { return refusal }
-        return decide(
-            .flow(from: standing.subject, to: peer.subject, port, isInspected: isInspected), onTopOf: named,
+        return applyPolicy(
+            .forFlow(from: standing.subject, to: peer.subject, port, isInspected: isInspected), to: named,
             at: now)
     }
 
@@ -179,9 +179,9 @@ extension Authorizer {
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        return decide(
-            .flow(from: peer.subject, to: standing.subject, port, isInspected: configuration.isHTTP(port)),
-            onTopOf: named, at: now)
+        return applyPolicy(
+            .forFlow(from: peer.subject, to: standing.subject, port, isInspected: configuration.isHTTP(port)),
+            to: named, at: now)
     }
 
     /// Decides whether `calls` lists the target workload and port, without considering the policy.
@@ -208,8 +208,8 @@ extension Authorizer {
     }
 
     /// Applies the policy, which can only restrict what a configuration allows.
-    func decide(
-        _ question: @autoclosure () -> PolicyQuery, onTopOf named: Decision, at now: Now
+    func applyPolicy(
+        _ question: @autoclosure () -> PolicyQuery, to named: Decision, at now: Now
     ) -> Decision {
         if lacksRequiredPolicy { return .deny("policy \(standing?.head.epoch ?? 0) hasn't come yet") }
         guard let policy else { return named }
@@ -228,7 +228,9 @@ extension Authorizer {
     package func replicationDenial(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if lacksRequiredPolicy { return .deny("policy \(standing.head.epoch) hasn't come yet") }
-        guard let verdict = policy?.refusal(of: [standing.subject, peer.subject], at: now) else { return nil }
+        guard let verdict = policy?.denialOfAllTraffic(of: [standing.subject, peer.subject], at: now) else {
+            return nil
+        }
         return .deny(verdict.rule ?? "policy", verdict.reason)
     }
 

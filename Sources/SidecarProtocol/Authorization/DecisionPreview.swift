@@ -32,11 +32,11 @@ package enum DecisionPreview {
         fileprivate var effectiveSubject: PolicySubject { subject ?? PolicySubject(configuration.workload) }
 
         fileprivate func authorizer(at now: Now) -> Authorizer {
-            var authorizer = Authorizer(configuration: configuration, gate: DecisionGate())
+            var authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
             if let standing {
                 // Without the policy itself, only the configurations are evaluated, because a policy head contains no rules.
                 let head = policy?.head ?? .initial(of: DecisionPreview.nowhere)
-                authorizer.adopt(
+                authorizer.setOwnCertificateState(
                     Authorizer.OwnCertificateState(
                         notAfter: standing.notAfter, head: head, subject: effectiveSubject,
                         domain: DecisionPreview.nowhere))
@@ -45,13 +45,13 @@ package enum DecisionPreview {
                 var inForce = PolicyInForce(policy, at: now)
                 // Assume that the policy is fresh. The arrival of beacons is checked at the running sidecars, not in this preview.
                 inForce.freshUntil = now.monotonic + .seconds(1)
-                authorizer.adopt(inForce)
+                authorizer.setPolicy(inForce)
             }
             return authorizer
         }
 
         /// Returns this end as the peer of `other`, as if it had just reported its policy head.
-        fileprivate func peer(of other: SidecarInputs, at now: Now) -> Authorizer.Peer {
+        fileprivate func asPeer(of other: SidecarInputs, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
                 subject: effectiveSubject,
                 notAfter: (standing?.notAfter ?? now.wall) + Limits.peerClockSkew, head: standing?.head,
@@ -62,24 +62,26 @@ package enum DecisionPreview {
 
     /// Returns the decision of the caller's sidecar. If the callee is unknown, only the caller's `calls` is checked.
     package static func callerDecision(
-        _ own: SidecarInputs, calls target: WorkloadName, knownAs callee: SidecarInputs?, port: ServicePort,
+        _ own: SidecarInputs, callee target: WorkloadName, calleeInputs callee: SidecarInputs?,
+        port: ServicePort,
         at now: Now
     ) -> Decision {
         guard let callee else {
             return own.authorizer(at: now).configurationDecision(target, port: port.port)
         }
         return own.authorizer(at: now).mayCall(
-            callee.peer(of: own, at: now), port: port, isInspected: callee.configuration.isHTTP(port), at: now
+            callee.asPeer(of: own, at: now), port: port, isInspected: callee.configuration.isHTTP(port),
+            at: now
         )
     }
 
     /// Returns the decision of the callee's sidecar. If the caller is unknown, only the callee's `serves` and `accepts` are checked.
     package static func calleeDecision(
-        _ own: SidecarInputs, isCalledBy source: WorkloadName, knownAs caller: SidecarInputs?,
+        _ own: SidecarInputs, caller source: WorkloadName, callerInputs caller: SidecarInputs?,
         port: ServicePort, at now: Now
     ) -> Decision {
         guard let caller else { return own.authorizer(at: now).mayServe(source, port: port) }
-        return own.authorizer(at: now).mayAccept(caller.peer(of: own, at: now), port: port, at: now)
+        return own.authorizer(at: now).mayAccept(caller.asPeer(of: own, at: now), port: port, at: now)
     }
 
     /// The requests that a caller may send to an HTTP port.
@@ -87,20 +89,23 @@ package enum DecisionPreview {
         _ own: SidecarInputs, from caller: PolicySubject, isMarkedOutside: Bool = false, port: ServicePort,
         at now: Now
     )
-        -> RequestGrant
+        -> HTTPRequestPermissions
     {
-        own.authorizer(at: now).grant(for: caller, isMarkedOutside: isMarkedOutside, port: port, at: now)
+        own.authorizer(at: now).requestPermissions(
+            for: caller, isMarkedOutside: isMarkedOutside, port: port, at: now)
     }
 
     /// Decides whether outside clients may connect through the `publish` entry at `index`.
-    package static func outsideClientDecision(_ own: SidecarInputs, by index: Int, at now: Now) -> Decision {
+    package static func outsideClientDecision(_ own: SidecarInputs, publishIndex index: Int, at now: Now)
+        -> Decision
+    {
         own.authorizer(at: now).mayAdmitOutsideClients(own.configuration.publish[index], index, at: now)
     }
 
     /// Returns one end's decision on a pub/sub channel. If the other end is unknown, only `publishes` or `subscribes` is checked.
     package static func channelDecision(
-        _ name: String, _ own: SidecarInputs, isPublisher: Bool, with other: WorkloadName,
-        knownAs end: SidecarInputs?,
+        _ name: String, _ own: SidecarInputs, isPublisher: Bool, peer other: WorkloadName,
+        peerInputs end: SidecarInputs?,
         at now: Now
     ) -> Decision {
         let authorizer = own.authorizer(at: now)
@@ -108,7 +113,7 @@ package enum DecisionPreview {
         guard let end else {
             return authorizer.configurationDecision(channel, isPublisher: isPublisher, with: other)
         }
-        let peer = end.peer(of: own, at: now)
+        let peer = end.asPeer(of: own, at: now)
         return isPublisher
             ? authorizer.mayPublish(channel, to: peer, at: now)
             : authorizer.mayReceive(channel, from: peer, at: now)
@@ -121,9 +126,9 @@ package enum DecisionPreview {
         _ configuration: WorkloadConfiguration, host: String, port: UInt16, at scope: AddressScope
     ) -> Decision {
         if NetworkAddressSyntax.isIPv6(host) {
-            return .deny(Remedy.noEgress + " can allow it: only IPv4 leaves the mesh")
+            return .deny(RefusalAdvice.noEgress + " can allow it: only IPv4 leaves the mesh")
         }
-        let line = EgressPolicy(configuration).line(allowing: host, port: port, at: scope)
-        return line.map { .allow("egress \($0.spelling)") } ?? .deny(Remedy.noEgress)
+        let line = EgressPolicy(configuration).egressEntry(allowing: host, port: port, at: scope)
+        return line.map { .allow("egress \($0.spelling)") } ?? .deny(RefusalAdvice.noEgress)
     }
 }

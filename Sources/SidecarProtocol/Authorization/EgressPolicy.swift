@@ -44,25 +44,26 @@ package struct EgressPolicy: Sendable {
         }
     }
 
-    package func isListed(_ host: String) -> Bool { ports[host] != nil }
+    package func isHostListed(_ host: String) -> Bool { ports[host] != nil }
 
     /// Returns whether the workload may look up the addresses of `host`.
-    package func mayResolve(_ host: String) -> Bool { isPublic || isListed(host) }
+    package func mayResolve(_ host: String) -> Bool { isPublic || isHostListed(host) }
 
     /// The host names listed in `egress`, excluding literal addresses.
     package var names: [String] { ports.keys.filter { !NetworkAddressSyntax.isAddress($0) }.sorted() }
 
-    package func ports(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
+    package func allowedPorts(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
 
     /// Returns whether a name's other records (SRV, MX, TXT, …) may be queried. The name must be resolvable, or match a listed
     /// name apart from service labels, as `_mongodb._tcp.example.com` and `example.com` match each other.
-    package func mayQueryRecords(_ name: String) -> Bool {
-        let owner = EgressPolicy.baseName(of: name)
-        return mayResolve(name) || ports.keys.contains { EgressPolicy.baseName(of: $0) == owner }
+    package func mayQueryNonAddressRecords(_ name: String) -> Bool {
+        let owner = EgressPolicy.nameWithoutServiceLabels(of: name)
+        return mayResolve(name)
+            || ports.keys.contains { EgressPolicy.nameWithoutServiceLabels(of: $0) == owner }
     }
 
     /// Returns the name without its leading underscore labels (RFC 8552), which identify a service.
-    private static func baseName(of name: String) -> Substring {
+    private static func nameWithoutServiceLabels(of name: String) -> Substring {
         var rest = name[...]
         while rest.utf8.first == UInt8(ascii: "_"), let dot = rest.firstIndex(of: ".") {
             rest = rest[rest.index(after: dot)...]
@@ -73,7 +74,7 @@ package struct EgressPolicy: Sendable {
     /// Returns the `egress` entry that allows flows to `host`, which is a name or an address, or nil if there is none.
     ///
     /// - Parameter scope: the scope of `host` relative to the workload's machine, if it is an address.
-    func line(allowing host: String, port: UInt16, at scope: AddressScope) -> Line? {
+    func egressEntry(allowing host: String, port: UInt16, at scope: AddressScope) -> Line? {
         if let ports = ports[host]?.first(where: { $0.contains(port) }) { return Line(.host(host), ports) }
         guard let address = IPAddress(parsing: host) else {
             return lines.first { $0.destination == .addresses(.outside) && $0.ports.contains(port) }
@@ -89,7 +90,7 @@ package struct EgressPolicy: Sendable {
         let usable = addresses.filter { allowsResolving(host, to: $0) }.prefix(Limits.egressAddressesMaximum)
         var given: [EgressRange] = []
         for address in usable where !address.isInternal {
-            for ports in ports(of: host) {
+            for ports in allowedPorts(of: host) {
                 let range = EgressRange(EgressAddresses(address), ports)
                 if let known = grants[range], known.until == nil { continue }
                 if grants[range] == nil, !makeRoomForGrant() { continue }
@@ -122,7 +123,7 @@ package struct EgressPolicy: Sendable {
     }
 
     /// The rule that allows `endpoint`, for records.
-    package func rule(for endpoint: Endpoint) -> String? {
+    package func ruleDescription(for endpoint: Endpoint) -> String? {
         grant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
@@ -152,12 +153,12 @@ package struct EgressPolicy: Sendable {
         flows[endpoint] = count > 1 ? count - 1 : nil
     }
 
-    package mutating func dropExpired(at now: MonotonicTime) {
+    package mutating func dropExpiredGrants(at now: MonotonicTime) {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 
     /// Takes over the open flows of the previous configuration's policy, and those of its grants whose `egress` entries still exist.
-    package mutating func inherit(from predecessor: EgressPolicy) {
+    package mutating func inheritFlowsAndGrants(from predecessor: EgressPolicy) {
         flows = predecessor.flows
         for (range, grant) in predecessor.grants where lines.contains(grant.line) && grants[range] == nil {
             grants[range] = grant

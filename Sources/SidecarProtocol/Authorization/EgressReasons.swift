@@ -8,17 +8,19 @@ extension EgressPolicy {
     /// Returns configuration advice for each internal address that `host` resolves to, unless the configuration also lists that
     /// address.
     package static func internalAddressAdvice(
-        _ configuration: WorkloadConfiguration, host: String, leadsTo addresses: [IPAddress]
+        _ configuration: WorkloadConfiguration, host: String, resolvedTo addresses: [IPAddress]
     ) -> [ConfigurationError] {
         let policy = EgressPolicy(configuration)
         return addresses.filter { !policy.allowsResolving(host, to: $0) }.flatMap { address in
-            policy.ports(of: host).map { advice(host, leadsTo: address, $0) }
+            policy.allowedPorts(of: host).map {
+                internalAddressAdvice(host: host, resolvedTo: address, ports: $0)
+            }
         }
     }
 
     /// Returns configuration advice for a name that resolves to an internal address.
-    package static func advice(
-        _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
+    package static func internalAddressAdvice(
+        host: String, resolvedTo address: IPAddress, ports: ClosedRange<UInt16>
     ) -> ConfigurationError {
         let what = "egress host \(host) resolves to the internal address \(address)"
         guard address.v4.map({ EgressAddressClass(IPv4Address(number: $0)) }) == .inward else {
@@ -32,16 +34,17 @@ extension EgressPolicy {
     }
 
     /// Why a flow to `endpoint` was refused.
-    package func denial(of endpoint: Endpoint) -> String {
+    package func denialReason(for endpoint: Endpoint) -> String {
         let line = grant(for: endpoint)?.line
         switch line?.destination {
-        case .host: return rule(for: endpoint) ?? Remedy.noEgress
+        case .host: return ruleDescription(for: endpoint) ?? RefusalAdvice.noEgress
         case .addresses(.lan):
-            return Remedy.noEgress + ": lan has neither this host itself nor networks behind a router"
-        case .addresses(let addresses): return Remedy.noEgress + ": \(addresses) leaves this host itself out"
+            return RefusalAdvice.noEgress + ": lan has neither this host itself nor networks behind a router"
+        case .addresses(let addresses):
+            return RefusalAdvice.noEgress + ": \(addresses) leaves this host itself out"
         case nil where isPublic && endpoint.address.isInternal:
-            return Remedy.noEgress + ": public leaves private addresses out"
-        case nil: return Remedy.noEgress
+            return RefusalAdvice.noEgress + ": public leaves private addresses out"
+        case nil: return RefusalAdvice.noEgress
         }
     }
 }

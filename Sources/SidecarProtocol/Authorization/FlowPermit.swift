@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Only `Authorizer.permit` creates permits, because the initializer is private to this file. Every data path first
-//   calls the permit's `admitSent` or `admitReceived`, which compare two integers: the decision epoch in which the
+//   calls the permit's `authorizeAndCountSent` or `authorizeAndCountReceived`, which compare two integers: the decision epoch in which the
 //   permit was last confirmed, and the current epoch. Any change that could affect a decision increments the epoch.
 //   The sidecar then reauthorizes all live permits before it reads another byte: it confirms those of flows that
 //   are still allowed, and revokes the others. A permit that is overlooked fails closed, because its epoch is old.
@@ -25,7 +25,7 @@ package struct DecisionEpoch: Hashable, Comparable, Sendable {
 }
 
 /// Holds a sidecar's current decision epoch, against which all of its flow permits are checked.
-package final class DecisionGate {
+package final class DecisionEpochCounter {
     package private(set) var epoch = DecisionEpoch(number: 1)
     /// The clock, supplied by the I/O layer, that timestamps a flow's first bytes.
     fileprivate let clock: (() -> MonotonicTime)?
@@ -57,7 +57,7 @@ package struct FlowID: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// Provides the byte counts of a flow whose data another process forwards.
-package protocol FlowMeter: AnyObject {
+package protocol FlowByteCountSource: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
     /// The time from the caller's first bytes to the first answer, once known.
@@ -65,12 +65,12 @@ package protocol FlowMeter: AnyObject {
 }
 
 package final class FlowPermit {
-    private let gate: DecisionGate
+    private let gate: DecisionEpochCounter
     private var epoch: DecisionEpoch
     private var sentHere: UInt64 = 0
     private var receivedHere: UInt64 = 0
     /// The source of byte counts for data that another process forwards without calling this permit.
-    package var meter: (any FlowMeter)?
+    package var meter: (any FlowByteCountSource)?
     /// The number of payload bytes sent to the peer, and received from it.
     package var bytesSent: UInt64 { sentHere &+ (meter?.bytesSent ?? 0) }
     package var bytesReceived: UInt64 { receivedHere &+ (meter?.bytesReceived ?? 0) }
@@ -78,7 +78,7 @@ package final class FlowPermit {
     package private(set) var firstSent: MonotonicTime?
     package private(set) var firstReceived: MonotonicTime?
 
-    fileprivate init(gate: DecisionGate) {
+    fileprivate init(gate: DecisionEpochCounter) {
         self.gate = gate
         epoch = gate.epoch
     }
@@ -87,7 +87,7 @@ package final class FlowPermit {
 
     /// Authorizes and counts `count` bytes to be sent to the peer. If the result is false, nothing may be sent and the flow must
     /// be closed.
-    package func admitSent(_ count: Int) -> Bool {
+    package func authorizeAndCountSent(_ count: Int) -> Bool {
         guard epoch == gate.epoch else { return false }
         if sentHere == 0 { firstSent = gate.clock?() }
         sentHere &+= UInt64(truncatingIfNeeded: count)
@@ -95,7 +95,7 @@ package final class FlowPermit {
     }
 
     /// Authorizes and counts `count` bytes from the peer for delivery to the workload. If the result is false, the flow must be closed.
-    package func admitReceived(_ count: Int) -> Bool {
+    package func authorizeAndCountReceived(_ count: Int) -> Bool {
         guard epoch == gate.epoch else { return false }
         if receivedHere == 0 { firstReceived = gate.clock?() }
         receivedHere &+= UInt64(truncatingIfNeeded: count)
@@ -103,7 +103,7 @@ package final class FlowPermit {
     }
 
     /// Revalidates the permit for the current epoch, after the flow has been reauthorized.
-    package func confirm() { epoch = gate.epoch }
+    package func revalidate() { epoch = gate.epoch }
 
     /// Invalidates the permit, so that it admits no more bytes.
     package func revoke() { epoch = .revoked }

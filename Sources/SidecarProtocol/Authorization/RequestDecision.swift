@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 /// The requests that one caller may send to one HTTP port.
-package struct RequestGrant: Hashable, Sendable {
+package struct HTTPRequestPermissions: Hashable, Sendable {
     /// The caller's name, as shown to the program and in metrics.
     package let caller: String
     /// The request rules for this caller, or nil if any request is allowed.
@@ -41,7 +41,7 @@ package struct RequestGrant: Hashable, Sendable {
     /// Whether `accepts` restricts this caller.
     package var hasRules: Bool { rules != nil || outsideRules != nil }
 
-    package func decide(_ method: String, _ target: [UInt8]) -> RequestDecision {
+    package func authorizeRequest(method: String, target: [UInt8]) -> RequestDecision {
         guard hasRules || !restrictions.isEmpty else { return .allowed(rule: RequestDecision.anyRule) }
         guard let path = RequestPath(target: target) else {
             return hasRules || restrictions.contains(where: \.isEnforced)
@@ -107,8 +107,10 @@ extension Authorizer {
     /// Returns the HTTP requests that `peer` may send to `port`, according to the configuration and the policies.
     ///
     /// - Parameter isMarkedOutside: whether the peer has declared that the flow carries an outside client.
-    package func grant(for peer: PolicySubject, isMarkedOutside: Bool, port: ServicePort, at now: Now)
-        -> RequestGrant
+    package func requestPermissions(
+        for peer: PolicySubject, isMarkedOutside: Bool, port: ServicePort, at now: Now
+    )
+        -> HTTPRequestPermissions
     {
         var restrictions: [RequestRestriction] = []
         if let policy, let standing {
@@ -116,15 +118,16 @@ extension Authorizer {
                 from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
             // For a workload's own published port, policy rules refer to the program's port instead of the published one.
             let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
-            let question: PolicyQuery = withAliases(.flow(from: peer, to: standing.subject, named))
+            let question: PolicyQuery = queryIncludingPortAliases(
+                .forFlow(from: peer, to: standing.subject, named))
             // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override them.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
             let entries: [PolicyQuery] = entered.map {
-                withAliases(PolicyQuery(from: .outside, to: $0, port: port))
+                queryIncludingPortAliases(PolicyQuery(from: .outside, to: $0, port: port))
             }
-            let time: PolicyTime = policy.time(at: now)
+            let time: PolicyClockReadings = policy.time(at: now)
             for each in policy.policies {
                 let found: [RequestRestriction?] =
                     [each.requestRestriction(question, at: time)]
@@ -134,13 +137,13 @@ extension Authorizer {
                 }
             }
         }
-        return RequestGrant(
+        return HTTPRequestPermissions(
             for: peer.workload, isMarkedOutside: isMarkedOutside, at: port, of: configuration,
             restrictions: restrictions)
     }
 
     /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
-    private func withAliases(_ question: PolicyQuery) -> PolicyQuery {
+    private func queryIncludingPortAliases(_ question: PolicyQuery) -> PolicyQuery {
         var result: PolicyQuery = question
         let target: ServicePort = configuration.programPort(of: question.port)
         let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {

@@ -10,11 +10,13 @@ extension Announcement {
     /// if a first part is a wildcard, or if there are too many.
     private static let channelsKey = "channels"
 
-    package mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {
+    package mutating func setSubscriptionDigests(for rules: [ChannelRule], key: DiscoveryKey) {
         let parts = Set(rules.map(\.literalPrefix))
         guard !parts.contains(nil), parts.count <= Limits.announcedChannelsMaximum else { return }
-        extensions[Announcement.channelsKey] = parts.compactMap { $0 }.map { Announcement.mark($0, key) }
-            .sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 }
+        extensions[Announcement.channelsKey] = parts.compactMap { $0 }.map {
+            Announcement.channelPrefixDigest($0, key)
+        }
+        .sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 }
     }
 
     /// Returns whether the announced workload may subscribe to a channel that matches `rules`. False positives are possible.
@@ -23,11 +25,11 @@ extension Announcement {
         let parts = Set(
             stride(from: 0, to: mark.count, by: 4).map { Array(mark[$0..<min($0 + 4, mark.count)]) })
         return rules.contains { rule in
-            rule.literalPrefix.map { parts.contains(Announcement.mark($0, key)) } ?? true
+            rule.literalPrefix.map { parts.contains(Announcement.channelPrefixDigest($0, key)) } ?? true
         }
     }
 
-    private static func mark(_ part: [UInt8], _ key: DiscoveryKey) -> [UInt8] {
+    private static func channelPrefixDigest(_ part: [UInt8], _ key: DiscoveryKey) -> [UInt8] {
         Array(BLAKE2b.hash(Array("mesh/1 channels\0".utf8) + part, key: key.bytes, count: 16).prefix(4))
     }
 }

@@ -33,7 +33,7 @@ extension Authorizer {
         let question = PolicyQuery(
             from: from, to: to, port: VirtualAddressRange.statePort,
             channel: channel.map { .named($0) } ?? .any)
-        return decide(question, onTopOf: named, at: now)
+        return applyPolicy(question, to: named, at: now)
     }
 
     /// Decides from `publishes` or `subscribes` alone whether the channel may be shared with `workload`.
@@ -52,7 +52,7 @@ extension Authorizer {
 }
 
 /// A cache of the policy's verdicts on single channels to one other workload.
-package struct ChannelVerdicts {
+package struct ChannelVerdictCache {
     private var epoch: DecisionEpoch?
     private var known: [[UInt8]: Bool] = [:]
 

@@ -74,38 +74,38 @@ package struct ChannelFrameReader {
     /// Returns the next frame, or nil if it hasn't been received completely.
     package mutating func next() throws(ChannelFrameError) -> ChannelFrame? {
         while waitingByteCount >= 5 {
-            let length = Int(number(at: start, bytes: 4))
+            let length = Int(bigEndianInteger(at: start, bytes: 4))
             guard (1...Limits.channelFrameBytesMaximum).contains(length) else { throw .length(length) }
             guard waitingByteCount >= 4 + length else { return nil }
             let body = start + 5..<start + 4 + length
             let kind = bytes[start + 4]
             start = body.upperBound
             switch kind {
-            case ChannelFrame.Kind.interest: return .interest(try patterns(in: body))
+            case ChannelFrame.Kind.interest: return .interest(try parsePatterns(in: body))
             case ChannelFrame.Kind.message:
                 guard body.count >= 2 else { throw .malformed(kind) }
-                let end = body.lowerBound + 2 + Int(number(at: body.lowerBound, bytes: 2))
+                let end = body.lowerBound + 2 + Int(bigEndianInteger(at: body.lowerBound, bytes: 2))
                 guard end <= body.upperBound else { throw .malformed(kind) }
                 return .message(
                     channel: Array(bytes[body.lowerBound + 2..<end]),
                     text: Array(bytes[end..<body.upperBound]))
             case ChannelFrame.Kind.missed:
                 guard body.count >= 8 else { throw .malformed(kind) }
-                return .missed(number(at: body.lowerBound, bytes: 8))
+                return .missed(bigEndianInteger(at: body.lowerBound, bytes: 8))
             default: continue
             }
         }
         return nil
     }
 
-    private func patterns(in body: Range<Int>) throws(ChannelFrameError) -> [[UInt8]] {
+    private func parsePatterns(in body: Range<Int>) throws(ChannelFrameError) -> [[UInt8]] {
         var patterns: [[UInt8]] = []
         var position = body.lowerBound
         while position < body.upperBound {
             guard position + 2 <= body.upperBound, patterns.count < Limits.configurationListMaximum else {
                 throw .malformed(ChannelFrame.Kind.interest)
             }
-            let end = position + 2 + Int(number(at: position, bytes: 2))
+            let end = position + 2 + Int(bigEndianInteger(at: position, bytes: 2))
             guard end <= body.upperBound, end - position - 2 <= Limits.channelPatternBytesMaximum else {
                 throw .malformed(ChannelFrame.Kind.interest)
             }
@@ -115,7 +115,7 @@ package struct ChannelFrameReader {
         return patterns
     }
 
-    private func number(at index: Int, bytes count: Int) -> UInt64 {
+    private func bigEndianInteger(at index: Int, bytes count: Int) -> UInt64 {
         bytes[index..<index + count].reduce(0) { $0 << 8 | UInt64($1) }
     }
 

@@ -53,7 +53,7 @@ package struct ChannelSender {
     /// Queues a message for the subscriber if its channel is permitted and subscribed, and the queue has room.
     ///
     /// - Parameter isAllowed: returns whether the domain's policy allows the channel.
-    package mutating func offer(
+    package mutating func enqueueIfWanted(
         _ text: [UInt8], to channel: [UInt8], isAllowed: ([UInt8]) -> Bool = { _ in true }
     ) -> Outcome {
         guard permitted.contains(where: { $0.matches(channel) }),
@@ -70,7 +70,7 @@ package struct ChannelSender {
             recordMissed(1)
             return .missed
         }
-        reportMissedMessages()
+        enqueueMissedMessageReport()
         ChannelFrame.message(channel: channel, text: text).append(to: &queue)
         sent += 1
         return .queued
@@ -84,7 +84,7 @@ package struct ChannelSender {
 
     /// Removes and returns the next bytes to write to the stream, or nil if none are queued.
     package mutating func takeOutput() -> ArraySlice<UInt8>? {
-        if waitingByteCount == 0 { reportMissedMessages() }
+        if waitingByteCount == 0 { enqueueMissedMessageReport() }
         guard waitingByteCount > 0 else { return nil }
         let end = min(queue.count, start + ChannelSender.pieceBytes)
         let piece = queue[start..<end]
@@ -108,7 +108,7 @@ package struct ChannelSender {
         return !isCatchingUp
     }
 
-    private mutating func reportMissedMessages() {
+    private mutating func enqueueMissedMessageReport() {
         guard untold > 0 else { return }
         ChannelFrame.missed(untold).append(to: &queue)
         untold = 0

@@ -62,7 +62,7 @@ package struct GuestAnswer: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "answer to a guest")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "answer to a guest")
         try fields.require(kind == 1)
         answer = try JoinAnswer(canonical: fields.bytes(0, "answer"))
         statements = try fields.list(1, atMost: Limits.managerStatementsMaximum) {
@@ -75,7 +75,7 @@ package struct GuestAnswer: Hashable, Sendable {
 extension TrustBundle {
     /// Returns the trust bundle that a guest derives by applying later manager statements, or this bundle if they can't be
     /// applied. A takeover by any standby is accepted, because a joining guest can't tell whether the managers were unreachable.
-    package func derivedForGuest(taking statements: [ManagerStatement]) -> TrustBundle {
+    package func applyingStatementsAsGuest(_ statements: [ManagerStatement]) -> TrustBundle {
         let next: TrustBundle? = try? applying(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
         }
@@ -84,7 +84,7 @@ extension TrustBundle {
 
     /// Returns whether the certificate was signed by an active root whose manager isn't revoked. The policy revokes a manager
     /// shortly before its root is retired, so that guests have time to get certificates from other managers.
-    package func isByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
+    package func isSignedByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
         isSignedByActiveRoot(certificate)
             && !roster.managers.contains {
                 $0.subject == certificate.issuerKeyID && revoked.contains($0.hostKeyID)

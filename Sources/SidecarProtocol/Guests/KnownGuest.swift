@@ -24,7 +24,7 @@ package struct KnownGuest: Hashable, Sendable {
         }
 
         /// Sorts the instances, and returns as many from the start as fit into a message between nodes.
-        package static func prefixFittingMessage(_ all: [Instance]) -> [Instance] {
+        package static func instancesFittingInOneMessage(_ all: [Instance]) -> [Instance] {
             var room: Int = Limits.nodeRecordBytesMaximum / 2
             return all.sorted { ($0.workload, $0.id.bytes.hex) < ($1.workload, $1.id.bytes.hex) }.prefix {
                 room -= $0.item.encoded().count
@@ -81,7 +81,7 @@ package struct KnownGuest: Hashable, Sendable {
         name = try fields.text(0, maximum: Limits.nameBytesMaximum)
         issuerKeyID = try fields.bytes(1, count: 16)
         tokenID = try fields.bytes(2, count: 16)
-        names = try fields.patterns(3)
+        names = try fields.identityPatterns(3)
         host = try fields.text(4, maximum: Limits.nameBytesMaximum)
         version = try fields.text(5, maximum: Limits.versionBytesMaximum)
         since = try fields.wallTime(6)

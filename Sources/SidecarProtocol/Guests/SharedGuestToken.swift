@@ -41,7 +41,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         case ended
     }
 
-    package let terms: GuestRegister.Token
+    package let terms: GuestTokenRegistry.Token
     package let verifier: SigningPublicKey
     /// The name of the manager that created the token, and that holds its secret.
     package let manager: String
@@ -53,7 +53,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     private let signed: SignedBytes
 
     package init(
-        _ terms: GuestRegister.Token, verifier: SigningPublicKey, manager: String, addresses: [Address],
+        _ terms: GuestTokenRegistry.Token, verifier: SigningPublicKey, manager: String, addresses: [Address],
         signedBy root: SigningKeyPair
     ) throws(CBORError) {
         let body: CBOR = .array([
@@ -70,7 +70,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         let (schema, fields) = try CBORFields.decodeMessage(
             signed.body, of: "shared guest token", maximum: Limits.sharedGuestTokenBytesMaximum)
         try fields.require(schema == 1)
-        terms = try GuestRegister.Token(fields.item(0))
+        terms = try GuestTokenRegistry.Token(fields.item(0))
         verifier = try fields.bytes(1, "verifier", as: SigningPublicKey.init)
         manager = try fields.text(2, "manager", maximum: Limits.nameBytesMaximum)
         signer = try fields.bytes(3, "signer", count: 16)
@@ -105,7 +105,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     }
 
     /// Returns the guest's request for a certificate if this token entitles the guest to one.
-    package func check(
+    package func validateGuestRequest(
         _ request: GuestRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) throws(JoinRefusal) -> IssuerCertificateRequest {
         guard request.isSigned(by: verifier) else { throw .unknown }
@@ -118,7 +118,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         // The clock check also limits the time in which a host that has seen the request can replay it.
         if let refusal = JoinRefusal.forClockSkew(request.time, at: now) { throw refusal }
         guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
-        try GuestRegister.validate(terms.names)
+        try GuestTokenRegistry.validateWorkloadPatterns(terms.names)
         return request.trustRequest
     }
 }

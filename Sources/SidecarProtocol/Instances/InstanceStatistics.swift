@@ -35,11 +35,13 @@ package struct InstanceStatistics: Sendable {
 
     package init() {}
 
-    package func isExcluded(at now: MonotonicTime) -> Bool {
+    package func isExcludedFromBalancing(at now: MonotonicTime) -> Bool {
         pause.map { now < $0.end || $0.trial != nil } ?? false
     }
 
-    package func isDueForTrial(at now: MonotonicTime) -> Bool { pause != nil && !isExcluded(at: now) }
+    package func isDueForTrialFlow(at now: MonotonicTime) -> Bool {
+        pause != nil && !isExcludedFromBalancing(at: now)
+    }
 
     // MARK: Latency
 
@@ -48,17 +50,17 @@ package struct InstanceStatistics: Sendable {
     /// Returns the estimated latency in nanoseconds. The measurement decays towards `best` as it ages.
     func expectedLatency(at now: MonotonicTime, best: Double) -> Double {
         guard let latency, latency > best else { return best }
-        return best + (latency - best) / (1 + age(at: now))
+        return best + (latency - best) / (1 + relativeMeasurementAge(at: now))
     }
 
     /// The measurement's age, in multiples of `memory`.
-    private func age(at now: MonotonicTime) -> Double {
+    private func relativeMeasurementAge(at now: MonotonicTime) -> Double {
         (now - measuredAt).seconds / InstanceStatistics.memory.seconds
     }
 
     package mutating func recordLatency(after duration: MonotonicTime.Duration, at now: MonotonicTime) {
         let sample = Double(duration.nanoseconds)
-        let age = age(at: now)
+        let age = relativeMeasurementAge(at: now)
         latency = latency.map { $0 + (sample - $0) * max(0.3, age / (1 + age)) } ?? sample
         measuredAt = now
     }
@@ -68,7 +70,7 @@ package struct InstanceStatistics: Sendable {
     package mutating func recordFlowStart(_ flow: FlowHandle, isCounted: Bool = true, at now: MonotonicTime) {
         open += 1
         if isCounted { taken &+= 1 }
-        if isDueForTrial(at: now) { pause?.trial = flow }
+        if isDueForTrialFlow(at: now) { pause?.trial = flow }
     }
 
     package mutating func recordFlowEnd(_ flow: FlowHandle) {
@@ -82,7 +84,7 @@ package struct InstanceStatistics: Sendable {
     }
 
     /// Records a failed flow. Returns true if the failure starts or renews an exclusion of the instance.
-    package mutating func failed(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
+    package mutating func recordFailure(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
         failures += 1
         failed &+= 1
         // During an exclusion, only the trial flow's failure extends it, because other flows give no new information.
@@ -96,11 +98,11 @@ package struct InstanceStatistics: Sendable {
     }
 
     /// Adds the results of requests that the HTTP process has balanced.
-    package mutating func add(_ summary: RequestSummary, at now: MonotonicTime) {
+    package mutating func addRequestSummary(_ summary: RequestSummary, at now: MonotonicTime) {
         taken &+= summary.requests
         failed &+= summary.failures
         if let duration = summary.pause {
-            if !isExcluded(at: now) { pauses &+= 1 }
+            if !isExcludedFromBalancing(at: now) { pauses &+= 1 }
             pause = Exclusion(reason: RequestSummary.pauseReason, end: now + duration)
         } else if summary.requests > summary.failures {
             recordSuccess()

@@ -4,7 +4,7 @@
 //
 //   drop excluded ─▶ pick a version by weight ─▶ trial ─▶ nearest that are neither busy nor slow ─▶ round robin
 //
-//   The first three steps are those of `InstanceChoice`. Its comparison of average latencies doesn't suit requests:
+//   The first three steps are those of `InstanceSelector`. Its comparison of average latencies doesn't suit requests:
 //   their duration depends more on the request than on the instance, so one slow request would starve an instance for minutes.
 
 import Identity
@@ -22,7 +22,7 @@ package struct RequestBalancer {
         package var overdueAt: MonotonicTime { startedAt + Limits.answerTimeout }
     }
 
-    package enum Result { case succeeded, failed, cancelled }
+    package enum BalancedRequestOutcome { case succeeded, failed, cancelled }
 
     package enum SelectionContext {
         case request
@@ -33,8 +33,8 @@ package struct RequestBalancer {
     }
 
     private struct InstanceState {
-        var state: RequestRoute.State
-        var candidate: InstanceChoice.Candidate
+        var state: RequestRoutingTable.InstanceAvailability
+        var candidate: InstanceSelector.Candidate
         var turn: UInt64 = 0
         var chosenAt: MonotonicTime?
         var connectionCount: Int = 0
@@ -59,16 +59,16 @@ package struct RequestBalancer {
     private static let slowMargin: UInt64 = 50_000_000
     private static let comparisonInterval: MonotonicTime.Duration = .seconds(10)
 
-    package init(_ route: RequestRoute) {
+    package init(_ route: RequestRoutingTable) {
         spread = TrafficSplitSequence(at: route.point)
         updateRoute(route)
     }
 
-    package mutating func updateRoute(_ route: RequestRoute) {
+    package mutating func updateRoute(_ route: RequestRoutingTable) {
         shares = route.split.map(VersionShares.init)
         members = route.instances.map { instance in
             var member: InstanceState =
-                index(of: instance.link).map { members[$0] }
+                instanceIndex(of: instance.link).map { members[$0] }
                 ?? InstanceState(
                     state: instance.state,
                     candidate: .init(link: instance.link, version: VersionPrefix(stated: instance.version)))
@@ -78,10 +78,12 @@ package struct RequestBalancer {
         }
     }
 
-    private func index(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
+    private func instanceIndex(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
 
     /// Returns the state of the instance on `link`, or nil if the route doesn't list it.
-    package func state(of link: LinkID?) -> RequestRoute.State? { index(of: link).map { members[$0].state } }
+    package func instanceState(of link: LinkID?) -> RequestRoutingTable.InstanceAvailability? {
+        instanceIndex(of: link).map { members[$0].state }
+    }
 
     package func hasOpenInstance(besides link: LinkID?) -> Bool {
         members.contains { $0.state == .open && $0.candidate.link != link }
@@ -91,29 +93,32 @@ package struct RequestBalancer {
 
     package mutating func moveConnection(from old: LinkID?, to new: LinkID?) {
         // Don't go below zero, because an instance that has left the route and returned has lost its connection count.
-        if let index = index(of: old), members[index].connectionCount > 0 {
+        if let index = instanceIndex(of: old), members[index].connectionCount > 0 {
             members[index].connectionCount -= 1
         }
-        if let index = index(of: new) { members[index].connectionCount += 1 }
+        if let index = instanceIndex(of: new) { members[index].connectionCount += 1 }
     }
 
     // MARK: Choosing
 
     /// Returns the session of the instance that should get the request, or nil if no instance is open.
-    package mutating func choose(
+    package mutating func chooseInstance(
         for need: SelectionContext = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
     ) -> LinkID? {
         if members.count == 1 { return hasOpenInstance(besides: avoided) ? members[0].candidate.link : nil }
-        var eligible: [InstanceChoice.Candidate] = InstanceChoice.healthyCandidates(
+        var eligible: [InstanceSelector.Candidate] = InstanceSelector.healthyCandidates(
             members.compactMap { $0.state == .open && $0.candidate.link != avoided ? $0.candidate : nil },
             at: now)
-        if let shares { eligible = InstanceChoice.candidatesOfChosenVersion(eligible, shares, spread.next()) }
-        let trial: Int? = eligible.first { $0.experience.isDueForTrial(at: now) }.flatMap {
-            index(of: $0.link)
+        if let shares {
+            eligible = InstanceSelector.candidatesOfChosenVersion(eligible, shares, spread.nextPoint())
+        }
+        let trial: Int? = eligible.first { $0.experience.isDueForTrialFlow(at: now) }.flatMap {
+            instanceIndex(of: $0.link)
         }
         guard
             let chosen = trial
-                ?? choose(for: need, among: eligible.compactMap { index(of: $0.link) }, at: now)
+                ?? chooseInstanceIndex(
+                    for: need, among: eligible.compactMap { instanceIndex(of: $0.link) }, at: now)
         else {
             return nil
         }
@@ -122,18 +127,20 @@ package struct RequestBalancer {
         return members[chosen].candidate.link
     }
 
-    private func choose(for need: SelectionContext, among eligible: [Int], at now: MonotonicTime) -> Int? {
+    private func chooseInstanceIndex(for need: SelectionContext, among eligible: [Int], at now: MonotonicTime)
+        -> Int?
+    {
         guard case .requestNear(let links, let connections) = need else {
-            guard case .newConnection = need else { return next(among: eligible, at: now) }
-            return next(among: eligible, byConnections: true, at: now)
+            guard case .newConnection = need else { return nextRoundRobinIndex(among: eligible, at: now) }
+            return nextRoundRobinIndex(among: eligible, byConnections: true, at: now)
         }
-        guard let due = next(among: eligible, at: now) else { return nil }
+        guard let due = nextRoundRobinIndex(among: eligible, at: now) else { return nil }
         let own: [Int] = eligible.filter {
             links.contains(members[$0].candidate.link) && now >= members[$0].slowUntil
                 && members[$0].candidate.locality <= members[due].candidate.locality
         }
         guard let staying = own.min(by: { members[$0].turn < members[$1].turn }) else {
-            return next(among: eligible, byConnections: true, at: now)
+            return nextRoundRobinIndex(among: eligible, byConnections: true, at: now)
         }
         // Move this connection to an instance that has had no request for eight rounds of all connections. The factor is 16
         // because each request advances `sequence` twice.
@@ -142,8 +149,10 @@ package struct RequestBalancer {
         return isStarved ? due : staying
     }
 
-    private func next(among eligible: [Int], byConnections: Bool = false, at now: MonotonicTime) -> Int? {
-        func rank(_ index: Int) -> (Int, UInt64) {
+    private func nextRoundRobinIndex(
+        among eligible: [Int], byConnections: Bool = false, at now: MonotonicTime
+    ) -> Int? {
+        func sortKey(_ index: Int) -> (Int, UInt64) {
             (byConnections ? members[index].connectionCount : 0, members[index].turn)
         }
         guard
@@ -160,7 +169,7 @@ package struct RequestBalancer {
                 members[$0].load <= 2 * least + 8
                     && now >= members[$0].slowUntil
             }
-            if let next = ready.min(by: { rank($0) < rank($1) }) {
+            if let next = ready.min(by: { sortKey($0) < sortKey($1) }) {
                 return latencyProbeTarget(for: next, among: eligible, at: now) ?? next
             }
         }
@@ -183,7 +192,7 @@ package struct RequestBalancer {
     // MARK: Results
 
     package mutating func startRequest(on link: LinkID?, at now: MonotonicTime) -> PendingRequest? {
-        guard let link, let index = index(of: link) else { return nil }
+        guard let link, let index = instanceIndex(of: link) else { return nil }
         sequence += 1
         let ticket = PendingRequest(link: link, number: FlowHandle(number: sequence), startedAt: now)
         members[index].candidate.experience.recordFlowStart(ticket.number, at: now)
@@ -191,14 +200,17 @@ package struct RequestBalancer {
         return ticket
     }
 
-    package mutating func finishRequest(_ ticket: PendingRequest, _ result: Result, at now: MonotonicTime) {
+    package mutating func finishRequest(
+        _ ticket: PendingRequest, _ result: BalancedRequestOutcome, at now: MonotonicTime
+    ) {
         // Ignore the result if the instance has left the route and returned, because its earlier requests are no longer counted.
-        guard let index = index(of: ticket.link), members[index].load > 0 else { return }
+        guard let index = instanceIndex(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
             members[index].candidate.experience.recordSuccess()
             recordLatency(index, now - ticket.startedAt, at: now)
         } else if result == .failed || now >= ticket.overdueAt {
-            _ = members[index].candidate.experience.failed(ticket.number, RequestSummary.pauseReason, at: now)
+            _ = members[index].candidate.experience.recordFailure(
+                ticket.number, RequestSummary.pauseReason, at: now)
             updateSummary(index) { $0.failures += 1 }
         }
         members[index].candidate.experience.recordFlowEnd(ticket.number)

@@ -23,13 +23,13 @@ package struct TrafficSplitSequence: Hashable, Sendable {
     package init(at point: UInt64) { self.point = point }
 
     /// Returns the next flow's point on the circle, and advances the sequence.
-    package mutating func next() -> UInt64 {
+    package mutating func nextPoint() -> UInt64 {
         defer { point &+= TrafficSplitSequence.flowStep }
         return point
     }
 
     /// Maps `point`, as a fraction of 2⁶⁴, to an index of `weights` in proportion to the weights. Returns nil if all weights are zero.
-    package static func position(of point: UInt64, among weights: [UInt64]) -> Int? {
+    package static func weightedIndex(of point: UInt64, weights: [UInt64]) -> Int? {
         let whole = weights.reduce(0, +)
         guard whole > 0 else { return nil }
         var rest = point.multipliedFullWidth(by: whole).high

@@ -58,39 +58,40 @@ package enum HostAdminRequest: Hashable, Sendable {
             switch self {
             case .invite(let proof, let names, let duration, let hosts, let manages):
                 [
-                    .unsigned(Kind.invite), .bytes(proof), .texts(names.map(\.description)),
+                    .unsigned(MessageTag.invite), .bytes(proof), .texts(names.map(\.description)),
                     .unsigned(duration.milliseconds),
                 ] + HostAdminRequest.encodedInviteOptions(hosts, manages)
             case .admit(let proof, let request):
-                [.unsigned(Kind.admit), .bytes(proof), .bytes(request.encoded())]
-            case .renewal: [.unsigned(Kind.renewal)]
-            case .operating: [.unsigned(Kind.operating)]
-            case .renew(let request, nil): [.unsigned(Kind.renew), .bytes(request)]
-            case .renew(let request, let shown?): [.unsigned(Kind.renew), .bytes(request), .bytes(shown)]
-            case .take(let certificate): [.unsigned(Kind.take), .bytes(certificate)]
-            case .remove(let host): [.unsigned(Kind.remove), .text(host)]
-            case .endInvitations: [.unsigned(Kind.endInvitations)]
-            case .promote(let host): [.unsigned(Kind.promote), .text(host)]
-            case .offer: [.unsigned(Kind.offer)]
+                [.unsigned(MessageTag.admit), .bytes(proof), .bytes(request.encoded())]
+            case .renewal: [.unsigned(MessageTag.renewal)]
+            case .operating: [.unsigned(MessageTag.operating)]
+            case .renew(let request, nil): [.unsigned(MessageTag.renew), .bytes(request)]
+            case .renew(let request, let shown?):
+                [.unsigned(MessageTag.renew), .bytes(request), .bytes(shown)]
+            case .take(let certificate): [.unsigned(MessageTag.take), .bytes(certificate)]
+            case .remove(let host): [.unsigned(MessageTag.remove), .text(host)]
+            case .endInvitations: [.unsigned(MessageTag.endInvitations)]
+            case .promote(let host): [.unsigned(MessageTag.promote), .text(host)]
+            case .offer: [.unsigned(MessageTag.offer)]
             case .learn(let statements, let takeovers):
-                [.unsigned(Kind.learn), .byteStrings(statements), .byteStrings(takeovers)]
+                [.unsigned(MessageTag.learn), .byteStrings(statements), .byteStrings(takeovers)]
             case .end(let roots, let host, let keys):
-                [.unsigned(Kind.end), .byteStrings(roots), .text(host), .byteStrings(keys)]
-            case .takeOver: [.unsigned(Kind.takeOver)]
-            case .confirm(let code): [.unsigned(Kind.confirm), .text(code)]
+                [.unsigned(MessageTag.end), .byteStrings(roots), .text(host), .byteStrings(keys)]
+            case .takeOver: [.unsigned(MessageTag.takeOver)]
+            case .confirm(let code): [.unsigned(MessageTag.confirm), .text(code)]
             case .inviteGuests(let proof, let names, let life):
                 [
-                    .unsigned(Kind.inviteGuests), .bytes(proof), .texts(names.map(\.description)),
+                    .unsigned(MessageTag.inviteGuests), .bytes(proof), .texts(names.map(\.description)),
                     .unsigned(life.milliseconds),
                 ]
-            case .cancelGuests(let id): [.unsigned(Kind.cancelGuests), .bytes(id)]
+            case .cancelGuests(let id): [.unsigned(MessageTag.cancelGuests), .bytes(id)]
             case .shareGuestToken(let id, let verifier, let addresses):
                 [
-                    .unsigned(Kind.shareGuestToken), .bytes(id), .bytes(verifier.bytes),
+                    .unsigned(MessageTag.shareGuestToken), .bytes(id), .bytes(verifier.bytes),
                     .array(addresses.map(\.item)),
                 ]
             case .certifyGuest(let token, let request):
-                [.unsigned(Kind.certifyGuest), .bytes(token), .bytes(request)]
+                [.unsigned(MessageTag.certifyGuest), .bytes(token), .bytes(request)]
             }
         return CBOR.array(items).encoded()
     }
@@ -100,7 +101,7 @@ package enum HostAdminRequest: Hashable, Sendable {
         return hosts == 1 ? [] : [.unsigned(UInt64(hosts))]
     }
 
-    private enum Kind {
+    private enum MessageTag {
         static let invite: UInt64 = 32
         static let admit: UInt64 = 33
         static let renewal: UInt64 = 34
@@ -128,46 +129,48 @@ package enum HostAdminRequest: Hashable, Sendable {
     }
 
     private init(reading bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "order")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "order")
         switch kind {
-        case Kind.invite:
+        case MessageTag.invite:
             let life = min(try fields.unsigned(2, "life"), Limits.invitationLife.milliseconds)
             let hosts = fields.count > 3 ? try fields.unsigned(3, "hosts") : 1
             try fields.require((1...UInt64(Limits.invitationHostsMaximum)).contains(hosts), "hosts")
             self = .invite(
-                proof: try fields.bytes(0, "proof", count: 32), names: try fields.patterns(1),
+                proof: try fields.bytes(0, "proof", count: 32), names: try fields.identityPatterns(1),
                 for: .milliseconds(life), hosts: Int(hosts), manages: fields.isTrue(4))
-        case Kind.admit:
+        case MessageTag.admit:
             self = .admit(
                 proof: try fields.bytes(0, "proof", count: 32),
                 try JoinRequest(
                     canonical: try fields.bytes(1, "request", maximum: Limits.joinMessageBytesMaximum)))
-        case Kind.inviteGuests:
+        case MessageTag.inviteGuests:
             self = try .inviteGuests(
-                proof: fields.bytes(0, "proof", count: 32), names: fields.patterns(1),
+                proof: fields.bytes(0, "proof", count: 32), names: fields.identityPatterns(1),
                 for: fields.duration(2, "life", maximum: Limits.guestTokenLife))
-        case Kind.cancelGuests: self = .cancelGuests(tokenID: try fields.bytes(0, "token ID", count: 16))
-        case Kind.shareGuestToken:
+        case MessageTag.cancelGuests:
+            self = .cancelGuests(tokenID: try fields.bytes(0, "token ID", count: 16))
+        case MessageTag.shareGuestToken:
             self = try .shareGuestToken(
                 tokenID: fields.bytes(0, "token ID", count: 16),
                 verifier: fields.bytes(1, "verifier", as: SigningPublicKey.init),
                 addresses: fields.list(
                     2, atMost: Limits.guestAddressesMaximum, as: SharedGuestToken.Address.init))
-        case Kind.certifyGuest:
+        case MessageTag.certifyGuest:
             self = try .certifyGuest(token: fields.bytes(0, "token"), request: fields.bytes(1, "request"))
-        case Kind.renewal: self = .renewal
-        case Kind.operating: self = .operating
-        case Kind.renew:
+        case MessageTag.renewal: self = .renewal
+        case MessageTag.operating: self = .operating
+        case MessageTag.renew:
             self = .renew(
                 request: try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum),
                 shown: fields.count > 1
                     ? try fields.bytes(1, "issuer", maximum: Limits.certificateBytesMaximum) : nil)
-        case Kind.take:
+        case MessageTag.take:
             self = .take(
                 certificate: try fields.bytes(0, "certificate", maximum: Limits.certificateBytesMaximum))
-        case Kind.remove: self = .remove(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
-        case Kind.endInvitations: self = .endInvitations
-        case Kind.promote:
+        case MessageTag.remove:
+            self = .remove(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
+        case MessageTag.endInvitations: self = .endInvitations
+        case MessageTag.promote:
             self = .promote(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
         default: self = try HostAdminRequest.decodeManagerRequest(kind, fields)
         }
@@ -178,19 +181,20 @@ package enum HostAdminRequest: Hashable, Sendable {
     {
         let count = Limits.managerStatementsMaximum
         switch kind {
-        case Kind.offer: return .offer
-        case Kind.learn:
+        case MessageTag.offer: return .offer
+        case MessageTag.learn:
             return .learn(
                 statements: try fields.byteStrings(
                     0, "statements", count: count, bytes: Limits.managerStatementBytesMaximum),
                 takeovers: try fields.byteStrings(1, "takeovers", count: count, bytes: 16))
-        case Kind.end:
+        case MessageTag.end:
             return .end(
                 roots: try fields.byteStrings(0, "roots", count: count, bytes: 16),
                 host: try fields.text(1, "host", maximum: Limits.nameBytesMaximum),
                 keeping: try fields.byteStrings(2, "keys", count: Limits.managerKeptMaximum, bytes: 16))
-        case Kind.takeOver: return .takeOver
-        case Kind.confirm: return .confirm(code: try fields.text(0, "code", maximum: Limits.nameBytesMaximum))
+        case MessageTag.takeOver: return .takeOver
+        case MessageTag.confirm:
+            return .confirm(code: try fields.text(0, "code", maximum: Limits.nameBytesMaximum))
         default: throw .unexpected(field: "order")
         }
     }
@@ -223,7 +227,7 @@ package enum HostAdminReply: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "reply")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "reply")
         switch kind {
         case 32: self = .done
         case 33:

@@ -34,7 +34,7 @@ package struct HostBackupHeader: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "label of a backup")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "label of a backup")
         let time = try fields.unsigned(0, "time")
         let grant = try fields.bytes(1, "identity", maximum: Limits.trustGrantBytesMaximum)
         guard kind == 1, time <= WallTime.millisecondsMaximum,

@@ -23,7 +23,7 @@ package struct InvitationSecret: Hashable, Sendable {
     package var proof: [UInt8] { deriveKey("mesh/1 proof of an invitation") }
 
     /// The public ID of a guest token with this secret.
-    package var tokenID: [UInt8] { GuestRegister.Token.id(ofProofHash: SHA256.hash(proof)) }
+    package var tokenID: [UInt8] { GuestTokenRegistry.Token.id(ofProofHash: SHA256.hash(proof)) }
 
     /// The key pair that signs a guest's requests. Hosts hold its public key as the token's verifier.
     package var guestKey: SigningKeyPair {

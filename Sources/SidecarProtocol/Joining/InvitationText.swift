@@ -8,7 +8,7 @@
 
 import Primitives
 
-package enum InvitationTextError: Error, Equatable, Sendable {
+package enum JoinTokenTextError: Error, Equatable, Sendable {
     case empty
     /// The text contains a character that can't occur in a join token.
     case foreign(Character)
@@ -24,14 +24,14 @@ package enum InvitationTextError: Error, Equatable, Sendable {
 extension JoinToken {
     /// The token as text, in groups of five characters separated by dashes.
     package var text: String {
-        let letters = Array(JoinTokenAlphabet.text(of: encoded))
-        return stride(from: 0, to: letters.count, by: JoinTokenAlphabet.groupCount)
-            .map { String(letters[$0..<min($0 + JoinTokenAlphabet.groupCount, letters.count)]) }
+        let letters = Array(JoinTokenBase32.text(of: encoded))
+        return stride(from: 0, to: letters.count, by: JoinTokenBase32.groupCount)
+            .map { String(letters[$0..<min($0 + JoinTokenBase32.groupCount, letters.count)]) }
             .joined(separator: "-")
     }
 
-    package init(typed text: String) throws(InvitationTextError) {
-        let values = try JoinTokenAlphabet.values(of: text)
+    package init(typed text: String) throws(JoinTokenTextError) {
+        let values = try JoinTokenBase32.decodeDigits(text)
         guard !values.isEmpty else { throw .empty }
         do throws(ParseError) {
             self = try JoinToken(values: values)
@@ -40,7 +40,7 @@ extension JoinToken {
             switch error {
             case .length(nil): throw .incomplete(missing: nil)
             case .length(let expected?):
-                let missing = JoinTokenAlphabet.count(ofBytes: expected) - values.count
+                let missing = JoinTokenBase32.characterCount(forByteCount: expected) - values.count
                 throw missing > 0 ? .incomplete(missing: missing) : .tooLong(by: -missing)
             case .laterVersion: throw .laterVersion
             case .checksum, .malformed: throw .wrong
@@ -49,18 +49,21 @@ extension JoinToken {
     }
 
     private init(values: [UInt8]) throws(ParseError) {
-        let (bytes, isExact) = JoinTokenAlphabet.bytes(of: values)
+        let (bytes, isExact) = JoinTokenBase32.packBytes(fromDigits: values)
         try self.init(parsing: bytes)
         guard isExact else { throw .length(expected: bytes.count) }
     }
 
     /// Finds a typo: one changed letter, or two swapped ones, that would make the token valid.
-    private static func findTypo(in values: [UInt8]) -> InvitationTextError? {
-        guard values.count <= JoinTokenAlphabet.searchedMaximum else { return nil }
-        let effects = values.indices.map { InvitationChecksum.effects(at: $0, of: values.count) }
-        let wanted = InvitationChecksum.residue(of: JoinTokenAlphabet.bytes(of: values).bytes)
+    private static func findTypo(in values: [UInt8]) -> JoinTokenTextError? {
+        guard values.count <= JoinTokenBase32.searchedMaximum else { return nil }
+        let effects = values.indices.map {
+            JoinTokenChecksum.checksumChanges(forCharacterAt: $0, tokenLength: values.count)
+        }
+        let wanted = JoinTokenChecksum.checksumDifference(
+            of: JoinTokenBase32.packBytes(fromDigits: values).bytes)
         var found: Set<Int> = []
-        func tryOut(_ change: UInt8, at places: Range<Int>) {
+        func tryCorrection(_ change: UInt8, at places: Range<Int>) {
             let effect = places.reduce(0) { $0 ^ effects[$1][Int(change)] }
             guard effect == wanted else { return }
             var tried = values
@@ -68,42 +71,43 @@ extension JoinToken {
             if (try? JoinToken(values: tried)) != nil { found.insert(places.lowerBound) }
         }
         for index in values.indices {
-            for change in UInt8(1)..<32 { tryOut(change, at: index..<(index + 1)) }
+            for change in UInt8(1)..<32 { tryCorrection(change, at: index..<(index + 1)) }
             guard index > 0, values[index] != values[index - 1] else { continue }
-            tryOut(values[index] ^ values[index - 1], at: (index - 1)..<(index + 1))
+            tryCorrection(values[index] ^ values[index - 1], at: (index - 1)..<(index + 1))
         }
         guard found.count == 1, let index = found.first else { return nil }
-        let start = index - index % JoinTokenAlphabet.groupCount
-        let group = values[start..<min(start + JoinTokenAlphabet.groupCount, values.count)]
+        let start = index - index % JoinTokenBase32.groupCount
+        let group = values[start..<min(start + JoinTokenBase32.groupCount, values.count)]
         return .mistyped(
-            group: start / JoinTokenAlphabet.groupCount + 1,
-            text: String(group.map { JoinTokenAlphabet.alphabet[Int($0)] }))
+            group: start / JoinTokenBase32.groupCount + 1,
+            text: String(group.map { JoinTokenBase32.alphabet[Int($0)] }))
     }
 }
 
 /// Computes the effect of typos on a token's checksum. CRC is linear, so the effect of flipping a bit doesn't depend on the other bits.
-private enum InvitationChecksum {
+private enum JoinTokenChecksum {
     /// Returns the computed checksum XOR the one stored in the token, which is zero if they match.
-    static func residue(of bytes: [UInt8]) -> UInt32 {
+    static func checksumDifference(of bytes: [UInt8]) -> UInt32 {
         guard bytes.count > 4 else { return 1 }
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// Returns how each possible change of the character at `index` affects the checksum's `residue`, indexed by the flipped bits.
-    static func effects(at index: Int, of count: Int) -> [UInt32] {
+    /// Returns how each possible change of the character at `index` affects the checksum's `checksumDifference`, indexed by the flipped bits.
+    static func checksumChanges(forCharacterAt index: Int, tokenLength count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
-        let nothing = residue(of: JoinTokenAlphabet.bytes(of: letters).bytes)
+        let nothing = checksumDifference(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes)
         var effects = [UInt32](repeating: 0, count: 32)
         for bit in 0..<5 {
             letters[index] = 1 << UInt8(bit)
-            let effect = residue(of: JoinTokenAlphabet.bytes(of: letters).bytes) ^ nothing
+            let effect =
+                checksumDifference(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes) ^ nothing
             for change in 0..<32 where change >> bit & 1 == 1 { effects[change] ^= effect }
         }
         return effects
     }
 }
 
-private enum JoinTokenAlphabet {
+private enum JoinTokenBase32 {
     static let alphabet = Array("0123456789abcdefghjkmnpqrstvwxyz")
     static let groupCount = 5
     /// The maximum token length, in characters, that is searched for typos. A token with host names may be longer.
@@ -125,10 +129,10 @@ private enum JoinTokenAlphabet {
         return text
     }
 
-    static func count(ofBytes count: Int) -> Int { (count * 8 + 4) / 5 }
+    static func characterCount(forByteCount count: Int) -> Int { (count * 8 + 4) / 5 }
 
     /// Decodes 5-bit values into bytes. `isExact` is true if the last character is needed and its padding bits are zero.
-    static func bytes(of values: [UInt8]) -> (bytes: [UInt8], isExact: Bool) {
+    static func packBytes(fromDigits values: [UInt8]) -> (bytes: [UInt8], isExact: Bool) {
         var bytes: [UInt8] = []
         var held = UInt32(0)
         var count = 0
@@ -144,16 +148,16 @@ private enum JoinTokenAlphabet {
         return (bytes, count < 5 && rest == 0)
     }
 
-    static func values(of text: String) throws(InvitationTextError) -> [UInt8] {
+    static func decodeDigits(_ text: String) throws(JoinTokenTextError) -> [UInt8] {
         var values: [UInt8] = []
         for character in text where !isSeparator(character) {
-            guard let value = value(of: character) else { throw .foreign(character) }
+            guard let value = digitValue(of: character) else { throw .foreign(character) }
             values.append(value)
         }
         return values
     }
 
-    private static func value(of character: Character) -> UInt8? {
+    private static func digitValue(of character: Character) -> UInt8? {
         guard character.unicodeScalars.count == 1, var scalar = character.unicodeScalars.first else {
             return nil
         }

@@ -4,15 +4,15 @@ import Primitives
 extension IssuerKeyMaterial {
     /// Renews the issuer's certificate with the same key. Returns nil if this host has no active root key, such as when the root
     /// is offline, or if the certificate isn't a host's.
-    package func renewed(
+    package func renewingIssuerCertificate(
         at now: WallTime, for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> IssuerKeyMaterial? {
         guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
         var domain = self
         guard let rootKey else {
-            let own = HostRegister.Host(
+            let own = HostRegistry.Host(
                 name: host, key: issuerKey.publicKey, names: issuerCertificate.names, joined: now)
-            domain.issuerCertificate = try own.certificate(
+            domain.issuerCertificate = try own.issuerCertificate(
                 of: bundle.trustDomain, by: root, at: now, for: life, serial: serial)
             return domain
         }

@@ -23,7 +23,7 @@ package struct JoinRequest: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "join request")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "join request")
         guard kind == 1 else { throw .unexpected(field: "join request") }
         request = try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum)
         time = try fields.wallTime(1, "time")
@@ -50,7 +50,7 @@ package enum JoinAnswer: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "answer to a join request")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "answer to a join request")
         switch kind {
         case 1:
             let bytes = try fields.bytes(0, "grant", maximum: Limits.trustGrantBytesMaximum)

@@ -41,12 +41,12 @@ package struct JoinSession {
     /// Creates the joining host's side of the session. The first handshake message is immediately available from `takeOutput`.
     package init(joiningBy secret: InvitationSecret, ephemeral: X25519KeyPair) throws(SessionError) {
         self.init(answering: secret, ephemeral: ephemeral)
-        let versions = Preamble.versions
-        let preamble = Preamble(
+        let versions = HandshakePreamble.versions
+        let preamble = HandshakePreamble(
             pattern: .invitation, offered: versions, chosen: versions.upperBound,
             domain: secret.opaqueDomainID,
             topic: JoinSession.topic)
-        var state = handshake(preamble, isInitiator: true)
+        var state = makeHandshakeState(preamble, isInitiator: true)
         do {
             output = FirstFlight.encode(
                 preamble, message: try state.writeMessage(payload: []), key: secret.tagKey)
@@ -70,7 +70,7 @@ package struct JoinSession {
         var messages: [[UInt8]] = []
         do throws(SessionError) {
             while let unit = try nextFrame() {
-                if let message = try process(unit) { messages.append(message) }
+                if let message = try processFrame(unit) { messages.append(message) }
             }
         } catch {
             phase = .failed
@@ -83,7 +83,7 @@ package struct JoinSession {
 
     package mutating func send(_ message: [UInt8]) throws(SessionError) {
         guard case .established(var transport) = phase else { throw .handshake(.outOfTurn) }
-        do { appendFrame(try transport.send.encrypt(associatedData: [], plaintext: message)) } catch {
+        do { appendFrameToOutput(try transport.send.encrypt(associatedData: [], plaintext: message)) } catch {
             throw .record(error)
         }
         phase = .established(transport)
@@ -98,7 +98,7 @@ package struct JoinSession {
         case .awaitingFirstFlight:
             let beginning = Array(input.prefix(5))
             let flight = try beginning.withBytes { (raw) throws(SessionError) in
-                try FirstFlight.byteCount(raw)
+                try FirstFlight.totalByteCount(startingWith: raw)
             }
             guard let flight else { return nil }
             count = flight
@@ -115,14 +115,14 @@ package struct JoinSession {
         return Array(input[head..<(head + count)])
     }
 
-    private mutating func appendFrame(_ unit: [UInt8]) {
+    private mutating func appendFrameToOutput(_ unit: [UInt8]) {
         output.appendBigEndian(UInt16(truncatingIfNeeded: unit.count))
         output += unit
     }
 
-    private mutating func process(_ unit: [UInt8]) throws(SessionError) -> [UInt8]? {
+    private mutating func processFrame(_ unit: [UInt8]) throws(SessionError) -> [UInt8]? {
         switch phase {
-        case .awaitingFirstFlight: try respondToFirstFlight(FirstFlight(parsing: unit))
+        case .awaitingFirstFlight: try respondToFirstHandshakeMessage(FirstFlight(parsing: unit))
         case .awaitingAnswer(var state):
             do { _ = try state.readMessage(unit) } catch { throw .handshake(error) }
             phase = .established(state.split())
@@ -140,23 +140,23 @@ package struct JoinSession {
 
     // MARK: The handshake
 
-    private mutating func respondToFirstFlight(_ flight: FirstFlight) throws(SessionError) {
+    private mutating func respondToFirstHandshakeMessage(_ flight: FirstFlight) throws(SessionError) {
         let preamble = flight.preamble
         guard preamble.pattern == .invitation else { throw .malformedPreamble }
         guard preamble.domain == secret.opaqueDomainID else { throw .otherDomain }
-        guard flight.isTagged(with: secret.tagKey) else { throw .wrongPreambleTag }
-        guard highestCommonVersion(preamble.offered, Preamble.versions) == preamble.chosen else {
+        guard flight.hasValidTag(for: secret.tagKey) else { throw .wrongPreambleTag }
+        guard highestCommonVersion(preamble.offered, HandshakePreamble.versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
-        var state = handshake(preamble, isInitiator: false)
+        var state = makeHandshakeState(preamble, isInitiator: false)
         do {
             _ = try state.readMessage(flight.message)
-            appendFrame(try state.writeMessage(payload: []))
+            appendFrameToOutput(try state.writeMessage(payload: []))
         } catch { throw .handshake(error) }
         phase = .established(state.split())
     }
 
-    private func handshake(_ preamble: Preamble, isInitiator: Bool) -> HandshakeState {
+    private func makeHandshakeState(_ preamble: HandshakePreamble, isInitiator: Bool) -> HandshakeState {
         HandshakeState(
             pattern: .NNpsk0, initiator: isInitiator, prologue: preamble.encoded, s: nil, e: ephemeral,
             rs: nil, presharedKeys: [secret.presharedKey])

@@ -39,7 +39,7 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     /// Returns whether the token was created with this trust bundle.
-    package func matchesBundle(_ bundle: TrustBundle) -> Bool {
+    package func matchesTrustBundle(_ bundle: TrustBundle) -> Bool {
         isEqualInConstantTime(self.bundle, JoinToken.hashPrefix(of: bundle))
     }
 
@@ -82,7 +82,7 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     package init(parsing bytes: [UInt8]) throws(ParseError) {
-        let (addresses, end) = try JoinToken.addresses(bytes)
+        let (addresses, end) = try JoinToken.parseAddresses(bytes)
         let count = end + JoinToken.bundleBytes + InvitationSecret.byteCount + 4
         guard bytes.count == count else { throw .length(expected: count) }
         let sum = bytes[(count - 4)...].reduce(0) { $0 << 8 | UInt32($1) }
@@ -97,7 +97,8 @@ package struct JoinToken: Hashable, Sendable {
 
     /// Parses the token's addresses, with nil for an invalid one. They are parsed before the checksum is verified, because they
     /// determine the token's length.
-    private static func addresses(_ bytes: [UInt8]) throws(ParseError) -> (places: [Address?], end: Int) {
+    private static func parseAddresses(_ bytes: [UInt8]) throws(ParseError) -> (places: [Address?], end: Int)
+    {
         var addresses: [Address?] = []
         var start = 0
         while addresses.count < Limits.invitationEndpointsMaximum {
@@ -105,7 +106,10 @@ package struct JoinToken: Hashable, Sendable {
             let head = bytes[start]
             guard head & 0xF0 == bytes[0] & 0xF0 else { throw .checksum }
             guard [hostVersion, guestVersion].contains(head & 0xF0) else { throw .laterVersion }
-            guard let count = try Address.byteCount(head & HeaderBits.kind, bytes[(start + 1)...]) else {
+            guard
+                let count = try Address.encodedByteCount(
+                    kind: head & HeaderBits.kind, remainingBytes: bytes[(start + 1)...])
+            else {
                 throw .checksum
             }
             guard bytes.count > start + count else { throw .length(expected: nil) }
@@ -140,8 +144,8 @@ extension JoinToken.Address {
     }
 
     /// Returns the encoded length of an address of this kind, excluding its header byte, or nil for an unknown kind.
-    fileprivate static func byteCount(
-        _ kind: UInt8, _ rest: ArraySlice<UInt8>
+    fileprivate static func encodedByteCount(
+        kind: UInt8, remainingBytes rest: ArraySlice<UInt8>
     ) throws(JoinToken.ParseError) -> Int? {
         switch kind {
         case 0...3: return (kind < 2 ? 4 : 16) + (kind % 2 == 0 ? 0 : 2)
@@ -172,7 +176,7 @@ extension JoinToken.Address {
 
     init?(_ item: CBOR) {
         guard let bytes = item.asBytes, let kind = bytes.first,
-            (try? Self.byteCount(kind, bytes[1...])) == bytes.count - 1
+            (try? Self.encodedByteCount(kind: kind, remainingBytes: bytes[1...])) == bytes.count - 1
         else { return nil }
         self.init(kind, Array(bytes[1...]))
     }

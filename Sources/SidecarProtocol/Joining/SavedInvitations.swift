@@ -21,7 +21,7 @@ package struct InvitationExpiry: Hashable, Sendable {
 
     /// Returns the expiry on the current boot's monotonic clock. After a reboot, an expiry further away than an invitation's
     /// lifetime counts as expired, because the wall clock must have been set back.
-    package func time(in boot: String, at now: Now) -> MonotonicTime {
+    package func monotonicTime(bootID boot: String, at now: Now) -> MonotonicTime {
         if !boot.isEmpty, boot == self.boot { return min(monotonic, now.monotonic + Limits.invitationLife) }
         let left = wall.milliseconds - now.wall.milliseconds
         let isOpen = (0...Int64(Limits.invitationLife.milliseconds)).contains(left)

@@ -13,9 +13,9 @@ package struct KnownHosts: Sendable {
     /// Records that a host is connected or has announced its addresses.
     ///
     /// - Returns: whether anything other than the last-seen time has changed.
-    package mutating func recordSighting(_ seen: KnownHost) -> Bool {
+    package mutating func recordHostSeen(_ seen: KnownHost) -> Bool {
         guard var known = hosts[seen.name], known.issuerKeyID == seen.issuerKeyID else {
-            if hosts.count >= Limits.registeredHostsMaximum { forgetOldest() }
+            if hosts.count >= Limits.registeredHostsMaximum { removeLeastRecentlySeenHost() }
             hosts[seen.name] = seen
             return true
         }
@@ -39,7 +39,7 @@ package struct KnownHosts: Sendable {
         return known != before
     }
 
-    package mutating func recordClock(
+    package mutating func recordClockOffset(
         _ time: WallTime, of name: String, issuerKeyID: [UInt8], at now: WallTime
     ) {
         guard hosts[name]?.issuerKeyID == issuerKeyID else { return }
@@ -54,7 +54,7 @@ package struct KnownHosts: Sendable {
         return hosts.count < count
     }
 
-    private mutating func forgetOldest() {
+    private mutating func removeLeastRecentlySeenHost() {
         let oldest = hosts.values.min { ($0.lastSeen, $0.name) < ($1.lastSeen, $1.name) }
         if let oldest { hosts[oldest.name] = nil }
     }
@@ -112,7 +112,7 @@ extension KnownHost {
         lastSeen = try fields.wallTime(5)
         isHere = try fields.bool(6)
         isOwn = try fields.bool(7)
-        if let bytes = fields[8]?.asBytes { keyIDs = KnownHost.keyIDs(bytes) }
+        if let bytes = fields[8]?.asBytes { keyIDs = KnownHost.splitKeyIDs(bytes) }
         if fields.has(10), let seconds = fields[9]?.asUnsigned {
             clockAhead = Int64(clamping: seconds) * (fields.isTrue(10) ? 1 : -1)
         }
@@ -126,7 +126,7 @@ extension KnownHost {
     }
 
     /// Splits the value of an announcement's extension into at most four 16-byte key IDs. Returns none if the length is invalid.
-    package static func keyIDs(_ bytes: [UInt8]) -> [[UInt8]] {
+    package static func splitKeyIDs(_ bytes: [UInt8]) -> [[UInt8]] {
         guard bytes.count % 16 == 0, bytes.count <= 64 else { return [] }
         return stride(from: 0, to: bytes.count, by: 16).map { Array(bytes[$0..<($0 + 16)]) }
     }

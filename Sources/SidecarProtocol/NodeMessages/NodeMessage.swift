@@ -125,7 +125,7 @@ package struct NodeStatus: Hashable, Sendable {
     /// The endpoint at which other hosts see this one, if it is behind NAT; otherwise nil.
     package var seenAt: Endpoint?
     /// The status of the search for other hosts on the internet, or nil if this node doesn't search.
-    package var internet: InternetSearchStatus?
+    package var internet: DHTSearchStatus?
     /// The hosts that other nodes report as running, but that have no connection with this host in either direction.
     package var unlinked: [String] = []
 
@@ -192,7 +192,7 @@ extension ClientMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "client's message")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "client's message")
         switch kind {
         case 1: self = .register(try NodeRegistration(fields))
         case 2: self = .renew(try NodeRegistration(fields))
@@ -286,7 +286,7 @@ extension NodeMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "node's message")
+        let (kind, fields) = try CBORFields.decodeNodeMessage(bytes, of: "node's message")
         switch kind {
         case 1:
             let age = fields.count > 1 ? try fields.unsigned(1, "announcement's age") : 0
@@ -318,7 +318,7 @@ extension NodeMessage {
                 status.relayed = try fields.unsigned(10, "relayed connections")
                 status.seenAt = try fields.endpoints(11).first
             }
-            status.internet = fields[12].flatMap(InternetSearchStatus.init)
+            status.internet = fields[12].flatMap(DHTSearchStatus.init)
             let names = fields[13]?.asArray?.prefix(Limits.hostsAllConnected) ?? []
             status.unlinked = names.compactMap(\.asText).filter { WorkloadName.isDNSLabel($0) }
             self = .status(status)
@@ -370,7 +370,7 @@ extension NodeMessage {
 
 extension CBORFields {
     /// Reads a message of a node or its issuer, which fits into one frame.
-    package static func nodeMessage(_ bytes: [UInt8], of structure: String) throws(CBORError) -> (
+    package static func decodeNodeMessage(_ bytes: [UInt8], of structure: String) throws(CBORError) -> (
         kind: UInt64, fields: CBORFields
     ) {
         try decodeMessage(bytes, of: structure, maximum: Limits.nodeFrameBytesMaximum)

@@ -14,7 +14,7 @@ package struct NodeStartBackoff: Hashable, Sendable {
     /// - Parameters:
     ///   - isLaunching: whether a program is waiting to start, in which case it isn't delayed for the sake of other sidecars.
     ///   - chance: a random number.
-    package mutating func nextDelay(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Duration {
+    package mutating func nextDelay(isLaunching: Bool, randomValue chance: UInt64) -> MonotonicTime.Duration {
         let doublings = min(requestCount, 10)
         requestCount += 1
         guard !isLaunching else {

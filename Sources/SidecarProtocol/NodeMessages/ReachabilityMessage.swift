@@ -29,7 +29,7 @@ package struct RoutedCallbackRequest: Hashable, Sendable {
     package var callee: InstanceID
     /// The key ID of the caller's issuer, by which the callee's node identifies the caller's host.
     package var issuerKeyID: [UInt8]
-    /// The encrypted request, as produced by `CallbackRequest.sealed`.
+    /// The encrypted request, as produced by `CallbackRequest.signAndEncrypt`.
     package var sealed: [UInt8]
     /// The number of further nodes that may forward the request.
     package var hops: UInt64

@@ -52,7 +52,7 @@ package struct CipherState {
     package mutating func encrypt(associatedData: [UInt8], plaintext: [UInt8]) throws(NoiseError) -> [UInt8] {
         guard let cipher else { return plaintext }
         try checkUsageLimit()
-        defer { recordMessage(plaintext.count) }
+        defer { advanceNonceAndUsage(byteCount: plaintext.count) }
         return cipher.seal(nonce: nonce, associatedData: associatedData, plaintext: plaintext)
     }
 
@@ -64,7 +64,7 @@ package struct CipherState {
         do {
             let plaintext = try cipher.open(
                 nonce: nonce, associatedData: associatedData, ciphertext: ciphertext)
-            recordMessage(plaintext.count)
+            advanceNonceAndUsage(byteCount: plaintext.count)
             return plaintext
         } catch { throw NoiseError(error) }
     }
@@ -100,7 +100,7 @@ package struct CipherState {
         }
     }
 
-    private mutating func recordMessage(_ byteCount: Int) {
+    private mutating func advanceNonceAndUsage(byteCount: Int) {
         nonce += 1
         blockCount &+= UInt64((byteCount + 15) / 16 + 1)
     }
@@ -120,7 +120,7 @@ extension CipherState {
         try checkUsageLimit()
         cipher.seal(
             nonce: nonce, associatedData: associatedData, header: header, payload: payload, into: out)
-        recordMessage(header.count + payload.count)
+        advanceNonceAndUsage(byteCount: header.count + payload.count)
     }
 
     /// Noise's DecryptWithAd, which writes `ciphertext.count - 16` bytes to `out`. Decrypts in place if both buffers start at the
@@ -135,6 +135,6 @@ extension CipherState {
             try cipher.open(
                 nonce: nonce, associatedData: associatedData, ciphertext: ciphertext, into: out)
         } catch { throw NoiseError(error) }
-        recordMessage(ciphertext.count - AEAD.tagByteCount)
+        advanceNonceAndUsage(byteCount: ciphertext.count - AEAD.tagByteCount)
     }
 }

@@ -151,7 +151,7 @@ extension HandshakeState {
         case .s:
             guard let s else { throw .missingKey(.s) }
             message += try symmetricState.encryptAndHash(s.publicKey.bytes)
-        case .ee, .es, .se, .ss, .psk: try mix(token)
+        case .ee, .es, .se, .ss, .psk: try mixDHOrPSKToken(token)
         }
     }
 
@@ -169,7 +169,7 @@ extension HandshakeState {
             guard rest.count >= count else { throw .truncated }
             rs = X25519PublicKey(try symmetricState.decryptAndHash(Array(rest.prefix(count))))
             rest = rest.dropFirst(count)
-        case .ee, .es, .se, .ss, .psk: try mix(token)
+        case .ee, .es, .se, .ss, .psk: try mixDHOrPSKToken(token)
         }
     }
 
@@ -180,12 +180,12 @@ extension HandshakeState {
     }
 
     /// Processes a Diffie-Hellman or PSK token, which the reader and the writer handle in the same way.
-    private mutating func mix(_ token: HandshakePattern.Token) throws(NoiseError) {
+    private mutating func mixDHOrPSKToken(_ token: HandshakePattern.Token) throws(NoiseError) {
         switch token {
-        case .ee: try mixAgreement(e, re, token)
-        case .es: try isInitiator ? mixAgreement(e, rs, token) : mixAgreement(s, re, token)
-        case .se: try isInitiator ? mixAgreement(s, re, token) : mixAgreement(e, rs, token)
-        case .ss: try mixAgreement(s, rs, token)
+        case .ee: try mixSharedSecret(e, re, token)
+        case .es: try isInitiator ? mixSharedSecret(e, rs, token) : mixSharedSecret(s, re, token)
+        case .se: try isInitiator ? mixSharedSecret(s, re, token) : mixSharedSecret(e, rs, token)
+        case .ss: try mixSharedSecret(s, rs, token)
         case .psk:
             guard let key = presharedKeys.popFirst() else { throw .missingKey(.psk) }
             symmetricState.mixKeyAndHash(key)
@@ -193,7 +193,7 @@ extension HandshakeState {
         }
     }
 
-    private mutating func mixAgreement(
+    private mutating func mixSharedSecret(
         _ own: X25519KeyPair?, _ theirs: X25519PublicKey?, _ token: HandshakePattern.Token
     ) throws(NoiseError) {
         guard let own, let theirs else { throw .missingKey(token) }

@@ -64,11 +64,11 @@ struct SymmetricState {
     }
 
     private func makeCipherState(_ output: SecretBytes) -> CipherState {
-        CipherState(key: SymmetricState.truncated(output), cipher: cipher)
+        CipherState(key: SymmetricState.truncatedToKeySize(output), cipher: cipher)
     }
 
     /// Truncates a 64-byte hash output to the cipher's 32-byte key size.
-    private static func truncated(_ output: SecretBytes) -> SecretBytes {
+    private static func truncatedToKeySize(_ output: SecretBytes) -> SecretBytes {
         guard output.count > AEAD.keyByteCount else { return output }
         return SecretBytes(count: AEAD.keyByteCount) { out in
             output.withUnsafeBytes {

@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 /// The time of a policy decision, by the wall clock and by a steady clock that ignores adjustments.
-package struct PolicyTime: Hashable, Sendable {
+package struct PolicyClockReadings: Hashable, Sendable {
     package var clock: WallTime
     package var steady: WallTime
 
@@ -45,7 +45,7 @@ package struct CompiledPolicy: Sendable {
     private var revokedIssuers: [[UInt8]: Int] = [:]
     private var revokedSerials: [UInt64: Int] = [:]
     private var locks: [IdentityPattern: [Int]] = [:]
-    private let boundaries: PolicyBoundaries
+    private let boundaries: PolicyTimeBoundaries
 
     package init(_ policy: SignedPolicy) { self.init(policy.document, head: policy.head) }
 
@@ -58,7 +58,7 @@ package struct CompiledPolicy: Sendable {
         channelDenies = PolicyIndex(document.channelRules, action: .deny)
         requestAllows = PolicyIndex(document.requestRules, action: .allow)
         requestDenies = PolicyIndex(document.requestRules, action: .deny)
-        boundaries = PolicyBoundaries(document)
+        boundaries = PolicyTimeBoundaries(document)
         for (index, revocation) in document.revocations.enumerated().reversed() {
             switch revocation.subject {
             case .identity(let name): revokedNames[name] = index
@@ -71,50 +71,55 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns the policy's verdict on a flow, regardless of whether the policy is enforced or only audited.
-    package func verdict(_ question: PolicyQuery, at time: PolicyTime) -> PolicyVerdict {
+    package func verdict(_ question: PolicyQuery, at time: PolicyClockReadings) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
-            if let refusal = refusal(of: subject, at: time) { return refusal }
+            if let refusal = revocationOrLockDenial(of: subject, at: time) { return refusal }
         }
-        if let rule = firstMatchingRule(of: denies, channelDenies, question, .deny, time) {
+        if let rule = firstMatchingRuleLabel(of: denies, channelDenies, question, .deny, time) {
             return PolicyVerdict(isAllowed: false, rule: ruleLabel(rule), reason: .policy)
         }
-        if question.isInspected == false, let rule = firstRequestRule(.deny, question, time) {
+        if question.isInspected == false, let rule = firstRequestRuleLabel(.deny, question, time) {
             return PolicyVerdict(
                 isAllowed: false, rule: ruleLabel(rule + ", at a port that is not http"), reason: .policy)
         }
-        if let rule = allowingRule(question, time)
-            ?? (question.isInspected == false ? nil : firstRequestRule(.allow, question, time))
+        if let rule = allowingRuleLabel(question, time)
+            ?? (question.isInspected == false ? nil : firstRequestRuleLabel(.allow, question, time))
         {
             return PolicyVerdict(isAllowed: true, rule: ruleLabel(rule), reason: .finished)
         }
         switch document.unmatched {
-        case .deny: return PolicyVerdict(isAllowed: false, rule: ruleLabel(Remedy.unmatched), reason: .policy)
+        case .deny:
+            return PolicyVerdict(isAllowed: false, rule: ruleLabel(RefusalAdvice.unmatched), reason: .policy)
         case .configs: return PolicyVerdict(isAllowed: true, rule: nil, reason: .finished)
         }
     }
 
     /// Returns the first rule that allows the whole flow, as opposed to only some of its requests.
-    private func allowingRule(_ question: PolicyQuery, _ time: PolicyTime) -> String? {
+    private func allowingRuleLabel(_ question: PolicyQuery, _ time: PolicyClockReadings) -> String? {
         var allowing: PolicyQuery = question
         allowing.beside.removeAll { !$0.mayAllow }
-        return firstMatchingRule(of: allows, channelAllows, allowing, .allow, time)
+        return firstMatchingRuleLabel(of: allows, channelAllows, allowing, .allow, time)
     }
 
-    private func firstRequestRule(_ action: PolicyRule.Action, _ question: PolicyQuery, _ time: PolicyTime)
+    private func firstRequestRuleLabel(
+        _ action: PolicyRule.Action, _ question: PolicyQuery, _ time: PolicyClockReadings
+    )
         -> String?
     {
         let index: PolicyIndex = action == .allow ? requestAllows : requestDenies
         guard !index.isEmpty else { return nil }
         return question.matchableQueries(for: action).compactMap {
-            index.first($0, in: document.requestRules) { $0.applies(for: action, at: time) }
+            index.firstMatchingRuleIndex($0, in: document.requestRules) { $0.applies(for: action, at: time) }
         }
-        .first.map { document.requestRules[$0].location($0) }
+        .first.map { document.requestRules[$0].ruleLabel(index: $0) }
     }
 
     /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
     /// - Parameter needsRule: whether `unmatched: deny` applies even if no rule allows any of the flow's requests.
-    package func requestRestriction(_ question: PolicyQuery, at time: PolicyTime, needsRule: Bool = true)
+    package func requestRestriction(
+        _ question: PolicyQuery, at time: PolicyClockReadings, needsRule: Bool = true
+    )
         -> RequestRestriction?
     {
         var restriction = RequestRestriction(isEnforced: document.mode == .enforce)
@@ -127,41 +132,43 @@ package struct CompiledPolicy: Sendable {
             case .allow: allowed += rule.requests ?? []
             case .deny:
                 restriction.denied.append(
-                    .init(name: ruleLabel(rule.location(index)), requests: rule.requests ?? []))
+                    .init(name: ruleLabel(rule.ruleLabel(index: index)), requests: rule.requests ?? []))
             }
         }
         // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode, skip this if no rule allows any
         // request, because the flow's own record then reports the denial.
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
-            allowingRule(question, time) == nil
+            allowingRuleLabel(question, time) == nil
         {
-            restriction.allowed = .init(name: ruleLabel(Remedy.unmatchedRequest), requests: allowed)
+            restriction.allowed = .init(name: ruleLabel(RefusalAdvice.unmatchedRequest), requests: allowed)
         }
         return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
     }
 
     /// Returns the first matching rule, as it appears in records. Flow rules for port 6379 also apply to channels.
-    private func firstMatchingRule(
+    private func firstMatchingRuleLabel(
         of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuery,
-        _ action: PolicyRule.Action, _ time: PolicyTime
+        _ action: PolicyRule.Action, _ time: PolicyClockReadings
     ) -> String? {
-        func isOpen(_ window: PolicyRule.Window) -> Bool {
+        func isOpen(_ window: PolicyRule.TimeWindow) -> Bool {
             window.applies(for: action, at: time)
         }
-        if let index = rules.first(question, in: document.rules, holdsAt: isOpen) {
-            return document.rules[index].location(index)
+        if let index = rules.firstMatchingRuleIndex(question, in: document.rules, whereWindow: isOpen) {
+            return document.rules[index].ruleLabel(index: index)
         }
         for other in question.beside {
-            if let rule = firstMatchingRule(of: rules, channelRules, other, action, time) { return rule }
+            if let rule = firstMatchingRuleLabel(of: rules, channelRules, other, action, time) { return rule }
         }
         guard question.channel != nil, !channelRules.isEmpty else { return nil }
-        return channelRules.first(question, in: document.channelRules, holdsAt: isOpen)
-            .map { document.channelRules[$0].location($0) }
+        return channelRules.firstMatchingRuleIndex(question, in: document.channelRules, whereWindow: isOpen)
+            .map { document.channelRules[$0].ruleLabel(index: $0) }
     }
 
     /// Returns the denial for a subject that is revoked or locked, and so may have no flows at all. Returns nil otherwise.
-    package func refusal(of subject: PolicySubject, at time: PolicyTime) -> PolicyVerdict? {
-        if let index = revocation(of: subject) {
+    package func revocationOrLockDenial(of subject: PolicySubject, at time: PolicyClockReadings)
+        -> PolicyVerdict?
+    {
+        if let index = revocationIndex(of: subject) {
             let revocation = document.revocations[index]
             return PolicyVerdict(
                 isAllowed: false,
@@ -169,7 +176,7 @@ package struct CompiledPolicy: Sendable {
                     "revocations[\(index)] \(revocation.subject)\(reasonSuffix(revocation.reason))"),
                 reason: .revocation)
         }
-        if let index = lock(of: subject.workload, at: time) {
+        if let index = activeLockIndex(of: subject.workload, at: time) {
             let lock = document.locks[index]
             return PolicyVerdict(
                 isAllowed: false,
@@ -180,21 +187,21 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Whether this certificate, or its signer, is revoked.
-    package func isRevoked(_ subject: PolicySubject) -> Bool { revocation(of: subject) != nil }
+    package func isRevoked(_ subject: PolicySubject) -> Bool { revocationIndex(of: subject) != nil }
 
     /// Returns whether the policy key or issuer key with this ID is revoked.
     package func isRevoked(keyID: [UInt8]) -> Bool { revokedIssuers[keyID] != nil }
 
-    private func revocation(of subject: PolicySubject) -> Int? {
+    private func revocationIndex(of subject: PolicySubject) -> Int? {
         revokedNames[subject.workload] ?? subject.instance.flatMap { revokedInstances[$0] }
-            ?? issuerRevocation(of: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
+            ?? issuerRevocationIndex(of: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
     }
 
-    private func issuerRevocation(of subject: PolicySubject) -> Int? {
+    private func issuerRevocationIndex(of subject: PolicySubject) -> Int? {
         revokedIssuers[subject.issuerKeyID] ?? subject.guestTokenID.flatMap { revokedIssuers[$0] }
     }
 
-    private func lock(of workload: WorkloadName, at time: PolicyTime) -> Int? {
+    private func activeLockIndex(of workload: WorkloadName, at time: PolicyClockReadings) -> Int? {
         guard !locks.isEmpty else { return nil }
         for namespace in [IdentityPattern.NameComponent.exactly(workload.namespace), .any] {
             for name in [IdentityPattern.NameComponent.exactly(workload.name), .any] {
@@ -223,15 +230,15 @@ extension PolicyQuery {
     }
 }
 
-extension PolicyRule.Window {
-    fileprivate func applies(for action: PolicyRule.Action, at time: PolicyTime) -> Bool {
+extension PolicyRule.TimeWindow {
+    fileprivate func applies(for action: PolicyRule.Action, at time: PolicyClockReadings) -> Bool {
         action == .allow
             ? contains(time.clock) && contains(time.steady) : contains(time.clock) || contains(time.steady)
     }
 }
 
 /// The times at which a policy's verdicts can change because a window opens or closes or a lock expires.
-private struct PolicyBoundaries: Sendable {
+private struct PolicyTimeBoundaries: Sendable {
     /// The absolute boundary times, in ascending order.
     private let moments: [WallTime]
     /// The daily boundaries, in minutes after midnight, in ascending order.
@@ -250,10 +257,10 @@ private struct PolicyBoundaries: Sendable {
     }
 
     func next(after time: WallTime) -> WallTime? {
-        [nextMoment(after: time), nextMinute(after: time)].compactMap { $0 }.min()
+        [nextAbsoluteBoundary(after: time), nextDailyBoundary(after: time)].compactMap { $0 }.min()
     }
 
-    private func nextMoment(after time: WallTime) -> WallTime? {
+    private func nextAbsoluteBoundary(after time: WallTime) -> WallTime? {
         var low = 0
         var high = moments.count
         while low < high {
@@ -263,7 +270,7 @@ private struct PolicyBoundaries: Sendable {
         return low < moments.count ? moments[low] : nil
     }
 
-    private func nextMinute(after time: WallTime) -> WallTime? {
+    private func nextDailyBoundary(after time: WallTime) -> WallTime? {
         guard let first = minutes.first else { return nil }
         let sinceMidnight = time.millisecondOfDay
         let (midnight, isOver) = time.milliseconds.subtractingReportingOverflow(sinceMidnight)

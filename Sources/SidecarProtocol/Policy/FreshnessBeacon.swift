@@ -13,20 +13,20 @@ package struct FreshnessBeacon: Hashable, Sendable {
     package let keyID: [UInt8]
     private let signed: SignedBytes
 
-    private enum Key {
+    private enum BeaconFieldKey {
         static let trustDomain: UInt64 = 2
         static let issuedAt: UInt64 = 3
         static let keyID: UInt64 = 4
     }
 
     /// Returns a signed, encoded beacon for the time `now`.
-    package static func signed(
+    package static func signedBeaconBytes(
         of trustDomain: TrustDomainID, at now: WallTime, by key: SigningKeyPair
     ) -> [UInt8] {
         var written = VersionedFields()
-        written.known[Key.trustDomain] = .bytes(trustDomain.bytes)
-        written.known[Key.issuedAt] = now.item
-        written.known[Key.keyID] = .bytes(key.publicKey.keyID)
+        written.known[BeaconFieldKey.trustDomain] = .bytes(trustDomain.bytes)
+        written.known[BeaconFieldKey.issuedAt] = now.item
+        written.known[BeaconFieldKey.keyID] = .bytes(key.publicKey.keyID)
         return SignedBytes(body: written.encoded(), context: .beacon, signedBy: key).encoded()
     }
 
@@ -36,15 +36,16 @@ package struct FreshnessBeacon: Hashable, Sendable {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: signed.body, of: "beacon", keys: Key.trustDomain...Key.keyID)
+                canonical: signed.body, of: "beacon", keys: BeaconFieldKey.trustDomain...BeaconFieldKey.keyID)
         } catch { throw PolicyError(error) }
         do throws(CBORError) {
-            guard let domain = TrustDomainID(try read.known.bytes(Key.trustDomain, "trust domain")),
-                read.known.has(Key.issuedAt)
+            guard
+                let domain = TrustDomainID(try read.known.bytes(BeaconFieldKey.trustDomain, "trust domain")),
+                read.known.has(BeaconFieldKey.issuedAt)
             else { throw .unexpected(field: "trust domain or issue time") }
             trustDomain = domain
-            issuedAt = try read.known.wallTime(Key.issuedAt, "issue time")
-            keyID = try read.known.bytes(Key.keyID, "key id", count: 16)
+            issuedAt = try read.known.wallTime(BeaconFieldKey.issuedAt, "issue time")
+            keyID = try read.known.bytes(BeaconFieldKey.keyID, "key id", count: 16)
         } catch { throw PolicyError(error) }
     }
 
@@ -65,7 +66,7 @@ package struct BeaconFreshness: Sendable {
     package init() {}
 
     /// Verifies and records a beacon. Returns whether it extends `until`.
-    package mutating func accept(
+    package mutating func verifyAndRecordBeacon(
         _ bytes: [UInt8], for policy: PolicyDocument, at now: Now
     ) throws(PolicyError) -> Bool {
         let beacon = try FreshnessBeacon(canonical: bytes)
@@ -98,7 +99,7 @@ package struct BeaconFreshness: Sendable {
     }
 
     /// Discards the state of keys that the policy no longer lists, including a current beacon signed with such a key.
-    package mutating func retainKeys(only keys: [SigningPublicKey]) {
+    package mutating func removeStateOfKeys(notIn keys: [SigningPublicKey]) {
         let kept = Set(keys.map(\.keyID))
         newest = newest.filter { kept.contains($0.key) }
         if let beacon, let known = try? FreshnessBeacon(canonical: beacon), !kept.contains(known.keyID) {

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 extension PolicyDocument {
-    private enum Key {
+    private enum PolicyFieldKey {
         static let trustDomain: UInt64 = 2
         static let epoch: UInt64 = 3
         static let issuedAt: UInt64 = 4
@@ -24,26 +24,26 @@ extension PolicyDocument {
     }
 
     /// Returns the canonical encoding that is signed. Empty lists are omitted.
-    package func body() -> [UInt8] {
+    package func encodedBody() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
-        written.known[Key.trustDomain] = .bytes(trustDomain.bytes)
-        written.known[Key.epoch] = .unsigned(epoch)
-        written.known[Key.issuedAt] = issuedAt.item
-        written.known[Key.mode] = .unsigned(mode.rawValue)
-        written.known[Key.unmatched] = .unsigned(unmatched.rawValue)
-        func write(_ key: UInt64, _ items: [CBOR]) {
+        written.known[PolicyFieldKey.trustDomain] = .bytes(trustDomain.bytes)
+        written.known[PolicyFieldKey.epoch] = .unsigned(epoch)
+        written.known[PolicyFieldKey.issuedAt] = issuedAt.item
+        written.known[PolicyFieldKey.mode] = .unsigned(mode.rawValue)
+        written.known[PolicyFieldKey.unmatched] = .unsigned(unmatched.rawValue)
+        func writeListIfNotEmpty(_ key: UInt64, _ items: [CBOR]) {
             written.known[key] = items.isEmpty ? nil : .array(items)
         }
-        write(Key.rules, rules.map { .bytes($0.encoded()) })
-        write(Key.revocations, revocations.map(\.item))
-        write(Key.locks, locks.map(\.item))
-        write(Key.freshnessKeys, freshnessKeys.map { .bytes($0.bytes) })
-        write(Key.settles, settles.map(\.item))
-        write(Key.splits, splits.map(\.item))
-        write(Key.channelRules, channelRules.map { .bytes($0.encoded()) })
-        write(Key.requestRules, requestRules.map { .bytes($0.encoded()) })
-        written.known[Key.internet] = discovery == .internet ? .bool(true) : nil
-        written.known[Key.ledger] = ledger?.item
+        writeListIfNotEmpty(PolicyFieldKey.rules, rules.map { .bytes($0.encoded()) })
+        writeListIfNotEmpty(PolicyFieldKey.revocations, revocations.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.locks, locks.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.freshnessKeys, freshnessKeys.map { .bytes($0.bytes) })
+        writeListIfNotEmpty(PolicyFieldKey.settles, settles.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.splits, splits.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.channelRules, channelRules.map { .bytes($0.encoded()) })
+        writeListIfNotEmpty(PolicyFieldKey.requestRules, requestRules.map { .bytes($0.encoded()) })
+        written.known[PolicyFieldKey.internet] = discovery == .internet ? .bool(true) : nil
+        written.known[PolicyFieldKey.ledger] = ledger?.item
         return written.encoded()
     }
 
@@ -51,16 +51,19 @@ extension PolicyDocument {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: body, of: "policy", keys: Key.trustDomain...Key.settles,
-                later: [Key.splits, Key.channelRules, Key.internet, Key.ledger, Key.requestRules])
+                canonical: body, of: "policy", keys: PolicyFieldKey.trustDomain...PolicyFieldKey.settles,
+                later: [
+                    PolicyFieldKey.splits, PolicyFieldKey.channelRules, PolicyFieldKey.internet,
+                    PolicyFieldKey.ledger, PolicyFieldKey.requestRules,
+                ])
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
         version = read.version
         unknown = read.unknown
-        discovery = read.known.isTrue(Key.internet) ? .internet : .configs
-        let encodedRules = try PolicyDocument.rules(read.known, Key.rules)
-        let channelRules = try PolicyDocument.rules(read.known, Key.channelRules)
-        let requestRules = try PolicyDocument.rules(read.known, Key.requestRules)
+        discovery = read.known.isTrue(PolicyFieldKey.internet) ? .internet : .configs
+        let encodedRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.rules)
+        let channelRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.channelRules)
+        let requestRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.requestRules)
         // Check the limits before parsing the rules.
         guard encodedRules.count <= Limits.policyRulesMaximum,
             channelRules.count <= Limits.policyChannelRulesMaximum,
@@ -73,42 +76,47 @@ extension PolicyDocument {
         for bytes in requestRules {
             self.requestRules.append(try PolicyRule(canonical: bytes, kind: .requests))
         }
-        do { try readLists(read.known) } catch { throw PolicyError(error) }
+        do { try decodeListFields(read.known) } catch { throw PolicyError(error) }
         if let field = firstInvalidField { throw .invalid(field: field) }
         // Reject non-canonical encodings, such as an explicit empty list, because each value must have exactly one.
-        guard self.body() == body else { throw .invalid(field: "encoding") }
+        guard self.encodedBody() == body else { throw .invalid(field: "encoding") }
     }
 
     private init(fields: CBORFields) throws(PolicyError) {
         do throws(CBORError) {
-            guard let domain = TrustDomainID(try fields.bytes(Key.trustDomain, "trust domain")),
-                let issuedAt = fields.has(Key.issuedAt)
-                    ? try fields.wallTime(Key.issuedAt, "issue time") : nil,
-                let mode = Mode(rawValue: try fields.unsigned(Key.mode, "mode")),
-                let unmatched = Unmatched(rawValue: try fields.unsigned(Key.unmatched, "unmatched"))
+            guard let domain = TrustDomainID(try fields.bytes(PolicyFieldKey.trustDomain, "trust domain")),
+                let issuedAt = fields.has(PolicyFieldKey.issuedAt)
+                    ? try fields.wallTime(PolicyFieldKey.issuedAt, "issue time") : nil,
+                let mode = Mode(rawValue: try fields.unsigned(PolicyFieldKey.mode, "mode")),
+                let unmatched = UnmatchedFlowAction(
+                    rawValue: try fields.unsigned(PolicyFieldKey.unmatched, "unmatched"))
             else { throw .unexpected(field: "trust domain, issue time, mode or unmatched") }
             self.init(
-                trustDomain: domain, epoch: try fields.unsigned(Key.epoch, "epoch"), issuedAt: issuedAt,
+                trustDomain: domain, epoch: try fields.unsigned(PolicyFieldKey.epoch, "epoch"),
+                issuedAt: issuedAt,
                 mode: mode, unmatched: unmatched)
         } catch { throw PolicyError(error) }
     }
 
-    private static func rules(_ fields: CBORFields, _ key: UInt64) throws(PolicyError) -> [[UInt8]] {
+    private static func readEncodedRules(_ fields: CBORFields, _ key: UInt64) throws(PolicyError) -> [[UInt8]]
+    {
         guard fields.has(key) else { return [] }
         do { return try fields.byteStrings(key, "rules") } catch { throw PolicyError(error) }
     }
 
-    private mutating func readLists(_ fields: CBORFields) throws(CBORError) {
-        revocations = try fields.optionalArray(Key.revocations, "revocations").map(PolicyRevocation.init)
-        locks = try fields.optionalArray(Key.locks, "locks").map(PolicyLock.init)
-        if fields.has(Key.freshnessKeys) {
-            freshnessKeys = try fields.list(Key.freshnessKeys, "freshness keys") {
+    private mutating func decodeListFields(_ fields: CBORFields) throws(CBORError) {
+        revocations = try fields.optionalArray(PolicyFieldKey.revocations, "revocations").map(
+            PolicyRevocation.init)
+        locks = try fields.optionalArray(PolicyFieldKey.locks, "locks").map(PolicyLock.init)
+        if fields.has(PolicyFieldKey.freshnessKeys) {
+            freshnessKeys = try fields.list(PolicyFieldKey.freshnessKeys, "freshness keys") {
                 $0.asBytes.flatMap(SigningPublicKey.init)
             }
         }
-        settles = try fields.optionalArray(Key.settles, "settled heads").map(PolicyHead.init(frame:))
-        splits = try fields.optionalArray(Key.splits, "splits").map(TrafficSplit.init)
-        if let item = fields[Key.ledger] { ledger = try PolicyLedger(item) }
+        settles = try fields.optionalArray(PolicyFieldKey.settles, "settled heads").map(
+            PolicyHead.init(frame:))
+        splits = try fields.optionalArray(PolicyFieldKey.splits, "splits").map(TrafficSplit.init)
+        if let item = fields[PolicyFieldKey.ledger] { ledger = try PolicyMergeLedger(item) }
     }
 
     /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.

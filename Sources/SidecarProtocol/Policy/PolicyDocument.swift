@@ -28,7 +28,7 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     /// The verdict for a flow that no rule matches.
-    package enum Unmatched: UInt64, Hashable, Sendable, CaseIterable {
+    package enum UnmatchedFlowAction: UInt64, Hashable, Sendable, CaseIterable {
         /// The flow is denied. It needs an allow rule in the policy, in addition to both workloads' configurations.
         case deny = 0
         /// The workloads' configurations decide, and the policy only adds denials.
@@ -38,7 +38,7 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     /// How hosts discover each other, in addition to the settings in each host's `node.yaml`.
-    package enum Discovery: Hashable, Sendable, CaseIterable {
+    package enum HostDiscoveryMode: Hashable, Sendable, CaseIterable {
         case configs
         case internet
 
@@ -50,7 +50,7 @@ package struct PolicyDocument: Hashable, Sendable {
     package var epoch: UInt64
     package var issuedAt: WallTime
     package var mode: Mode
-    package var unmatched: Unmatched
+    package var unmatched: UnmatchedFlowAction
     package var rules: [PolicyRule] = []
     /// The rules about individual pub/sub channels. Added in a later schema.
     package var channelRules: [PolicyRule] = []
@@ -65,9 +65,9 @@ package struct PolicyDocument: Hashable, Sendable {
     /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
     /// Whether hosts also search for each other on the internet. Added in a later schema.
-    package var discovery = Discovery.configs
+    package var discovery = HostDiscoveryMode.configs
     /// The history with which concurrently signed policies are merged. Added in a later schema.
-    package var ledger: PolicyLedger?
+    package var ledger: PolicyMergeLedger?
     package internal(set) var version = StructureVersion()
     /// The fields of a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
@@ -85,7 +85,8 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     package init(
-        trustDomain: TrustDomainID, epoch: UInt64, issuedAt: WallTime, mode: Mode, unmatched: Unmatched
+        trustDomain: TrustDomainID, epoch: UInt64, issuedAt: WallTime, mode: Mode,
+        unmatched: UnmatchedFlowAction
     ) {
         self.trustDomain = trustDomain
         self.epoch = epoch

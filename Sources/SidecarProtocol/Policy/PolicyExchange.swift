@@ -88,9 +88,9 @@ extension PolicyExchange {
         bundle: TrustBundle, at now: Now
     ) -> [Event] {
         switch message {
-        case .head(let head): handleHead(head, from: peer, at: now.monotonic)
+        case .head(let head): handlePeerPolicyHead(head, from: peer, at: now.monotonic)
         case .request(let head, let offset):
-            responseMessages(head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
+            policyPartMessages(for: head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
         case .part(let part): receive(part, from: peer, bundle: bundle, at: now)
         case .beacon(let bytes): receive(beacon: bytes, from: peer, at: now)
         case .unknown: []
@@ -98,7 +98,7 @@ extension PolicyExchange {
     }
 
     /// Records that `peer` has the policy identified by `head`, and starts fetching it if it is needed.
-    package mutating func handleHead(
+    package mutating func handlePeerPolicyHead(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
         // Drop only the peer's offers of lower epochs. A peer may hold several policies, and reports the highest epoch first.
@@ -112,24 +112,24 @@ extension PolicyExchange {
         }
         guard store.needsPolicy(head), !refused.contains(head) else {
             recordSkippedOffer(head, of: peer)
-            return fetchNext(at: now)
+            return fetchNextOfferedPolicy(at: now)
         }
         if !offers.contains(where: { $0.peer == peer && $0.head == head }) { offers.append((peer, head)) }
-        return fetchNext(at: now)
+        return fetchNextOfferedPolicy(at: now)
     }
 
     /// Verifies and adopts a complete policy that needs no transfer, such as one loaded from disk.
-    package mutating func receive(
+    package mutating func receiveCompletePolicy(
         _ bytes: [UInt8], from peer: Peer?, bundle: TrustBundle
     ) -> [Event] {
         do {
-            return adopt(try SignedPolicy(canonical: bytes), from: peer, bundle: bundle)
+            return adoptPolicy(try SignedPolicy(canonical: bytes), from: peer, bundle: bundle)
         } catch { return [.refused(error, from: peer)] }
     }
 
-    package mutating func restore(replaced bytes: [UInt8], bundle: TrustBundle) {
+    package mutating func restoreReplacedPolicy(_ bytes: [UInt8], bundle: TrustBundle) {
         if let policy = try? SignedPolicy(canonical: bytes) {
-            store.restore(replaced: policy, bundle: bundle)
+            store.restoreReplacedPolicy(policy, bundle: bundle)
         }
     }
 
@@ -139,7 +139,8 @@ extension PolicyExchange {
             return []
         }
         do {
-            return try freshness.accept(bytes, for: document, at: now) ? [.beacon(bytes, from: peer)] : []
+            return try freshness.verifyAndRecordBeacon(bytes, for: document, at: now)
+                ? [.beacon(bytes, from: peer)] : []
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
     }
 
@@ -162,7 +163,7 @@ extension PolicyExchange {
         passedOffers.removeAll { $0.peer == peer }
         guard let transfer, transfer.peer == peer, !transfer.isBeingRead else { return [] }
         self.transfer = nil
-        return fetchNext(at: now)
+        return fetchNextOfferedPolicy(at: now)
     }
 
     /// Completes a transfer with the result of parsing the bytes from a `toBeRead` event.
@@ -177,12 +178,12 @@ extension PolicyExchange {
     /// Clears the list of rejected policies. Call this when the trusted roots may have changed, which can make such a policy valid.
     package mutating func clearRejectedPolicies() { refused = [] }
 
-    package mutating func handleDeadline(at now: MonotonicTime) -> [Event] {
+    package mutating func handleFetchTimeout(at now: MonotonicTime) -> [Event] {
         guard let transfer, let due = nextDeadline, due <= now else { return [] }
         self.transfer = nil
         // Drop the timed-out peer's offers. If it reports its head again, it is retried after the other peers.
         offers.removeAll { $0.peer == transfer.peer }
-        return fetchNext(at: now)
+        return fetchNextOfferedPolicy(at: now)
     }
 }
 
@@ -195,7 +196,7 @@ extension PolicyExchange {
         passedOffers = (others + [(peer, head)]).suffix(Limits.policySettlesMaximum)
     }
 
-    private mutating func fetchNext(at now: MonotonicTime) -> [Event] {
+    private mutating func fetchNextOfferedPolicy(at now: MonotonicTime) -> [Event] {
         guard transfer == nil else { return [] }
         offers.removeAll { !store.needsPolicy($0.head) || refused.contains($0.head) }
         guard let newest = offers.map(\.head.epoch).max(),
@@ -246,16 +247,16 @@ extension PolicyExchange {
             guard policy.head == done.head else {
                 throw PolicyError.wrongHead(policy.head, expected: done.head)
             }
-            events = adopt(policy, from: done.peer, bundle: bundle)
+            events = adoptPolicy(policy, from: done.peer, bundle: bundle)
         } catch {
             markRejected(done.head, for: error)
             events = [.refused(error, from: done.peer)]
         }
         offers.removeAll { $0.peer == done.peer && $0.head == done.head }
-        return events + fetchNext(at: now)
+        return events + fetchNextOfferedPolicy(at: now)
     }
 
-    private mutating func adopt(
+    private mutating func adoptPolicy(
         _ policy: SignedPolicy, from peer: Peer?, bundle: TrustBundle
     ) -> [Event] {
         let endings = store.endings
@@ -267,12 +268,12 @@ extension PolicyExchange {
             }
         }
         do {
-            switch try store.accept(policy, bundle: bundle) {
+            switch try store.verifyAndStore(policy, bundle: bundle) {
             case .known: return []
             case .conflict: return [.conflict(policy)]
             case .adopted:
                 refused = []
-                freshness.retainKeys(only: policy.document.freshnessKeys)
+                freshness.removeStateOfKeys(notIn: policy.document.freshnessKeys)
                 return [.adopted(policy)]
             }
         } catch {
@@ -292,7 +293,8 @@ extension PolicyExchange {
     // MARK: Answering
 
     /// Returns the messages that answer a request for the policy `head`, starting at the byte `offset`.
-    package func responseMessages(_ head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage] {
+    package func policyPartMessages(for head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage]
+    {
         guard let policy = store.policy(of: head) else {
             // The requested policy has been replaced, so reply with the current heads.
             return store.heads.map { .head($0) }

@@ -17,10 +17,10 @@ package struct PolicyInForce: Sendable {
     }
 
     /// Adds a policy that is in force alongside the existing ones.
-    package mutating func add(rival: CompiledPolicy) { policies.append(rival) }
+    package mutating func addConcurrentPolicy(_ rival: CompiledPolicy) { policies.append(rival) }
 
     /// Replaces the list of policies in force. The first policy in `held` must be the same as before.
-    package mutating func replace(with held: [CompiledPolicy]) { policies = held }
+    package mutating func replacePolicies(with held: [CompiledPolicy]) { policies = held }
 
     /// Whether any policy has rules about individual channels, so that the channels of one flow may get different verdicts.
     package var hasChannelRules: Bool { policies.contains { !$0.document.channelRules.isEmpty } }
@@ -29,8 +29,8 @@ package struct PolicyInForce: Sendable {
         policies.contains { !$0.document.freshnessKeys.isEmpty && $0.document.mode == .enforce }
     }
 
-    func time(at now: Now) -> PolicyTime {
-        PolicyTime(clock: now.wall, steady: adoptedAt.wall + (now.monotonic - adoptedAt.monotonic))
+    func time(at now: Now) -> PolicyClockReadings {
+        PolicyClockReadings(clock: now.wall, steady: adoptedAt.wall + (now.monotonic - adoptedAt.monotonic))
     }
 
     /// Returns the strictest verdict of the enforced policies, including the freshness check, and any denial by a policy in audit mode.
@@ -53,7 +53,7 @@ package struct PolicyInForce: Sendable {
     }
 
     private func verdict(
-        of policy: CompiledPolicy, _ question: PolicyQuery, _ time: PolicyTime, _ now: Now
+        of policy: CompiledPolicy, _ question: PolicyQuery, _ time: PolicyClockReadings, _ now: Now
     ) -> PolicyVerdict {
         let verdict = policy.verdict(question, at: time)
         return verdict.isAllowed ? freshnessDenial(of: policy, now) ?? verdict : verdict
@@ -68,11 +68,11 @@ package struct PolicyInForce: Sendable {
 
     /// Returns the denial that blocks all traffic of these subjects: a revocation, a lock or a missing beacon. Returns nil if
     /// there is none.
-    func refusal(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
+    func denialOfAllTraffic(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
         let time = time(at: now)
         for policy in policies where policy.document.mode == .enforce {
             for subject in subjects {
-                if let refusal = policy.refusal(of: subject, at: time) { return refusal }
+                if let refusal = policy.revocationOrLockDenial(of: subject, at: time) { return refusal }
             }
             if let stale = freshnessDenial(of: policy, now) { return stale }
         }
@@ -85,7 +85,7 @@ package struct PolicyInForce: Sendable {
     }
 
     /// Returns the next time at which a verdict can change through the passage of time, by either clock, or nil if there is none.
-    package func nextChange(after now: Now) -> MonotonicTime? {
+    package func nextVerdictChangeTime(after now: Now) -> MonotonicTime? {
         let time = time(at: now)
         var next: [MonotonicTime] = []
         for policy in policies {

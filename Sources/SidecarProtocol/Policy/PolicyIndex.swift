@@ -59,7 +59,7 @@ struct PolicyIndex: Sendable {
         ranges.reserveCapacity(groups.count)
         for (pair, group) in groups {
             if group.count > PolicyIndex.groupMaximum {
-                tables[pair] = PolicyIndex.table(group, of: rules)
+                tables[pair] = PolicyIndex.makeConditionTable(group, of: rules)
             } else {
                 ranges[pair] = Int32(entries.count)..<Int32(entries.count + group.count)
                 entries += group
@@ -84,7 +84,7 @@ struct PolicyIndex: Sendable {
         return next
     }
 
-    private static func table(_ group: [Int32], of rules: [PolicyRule]) -> ConditionTable {
+    private static func makeConditionTable(_ group: [Int32], of rules: [PolicyRule]) -> ConditionTable {
         var counts: [Condition: Int] = [:]
         for index in group {
             for kind in rules[Int(index)].conditionKinds {
@@ -108,13 +108,13 @@ struct PolicyIndex: Sendable {
     // MARK: Looking up
 
     /// Returns the index of the first rule that matches the flow and whose time window satisfies `isOpen`.
-    func first(
-        _ question: PolicyQuery, in rules: [PolicyRule], holdsAt isOpen: (PolicyRule.Window) -> Bool
+    func firstMatchingRuleIndex(
+        _ question: PolicyQuery, in rules: [PolicyRule], whereWindow isOpen: (PolicyRule.TimeWindow) -> Bool
     ) -> Int? {
-        let from = matchingPatterns(question.from.workload)
-        let to = matchingPatterns(question.to.workload)
+        let from = matchingPatternIDs(question.from.workload)
+        let to = matchingPatternIDs(question.to.workload)
         var found = Int32.max
-        func look(_ candidates: some Collection<Int32>) {
+        func scanCandidateRules(_ candidates: some Collection<Int32>) {
             for index in candidates {
                 if index >= found { return }
                 let rule = rules[Int(index)]
@@ -129,13 +129,13 @@ struct PolicyIndex: Sendable {
             for to in to {
                 let pair = PatternPair(from: from, to: to)
                 if let range = ranges[pair] {
-                    look(entries[Int(range.lowerBound)..<Int(range.upperBound)])
+                    scanCandidateRules(entries[Int(range.lowerBound)..<Int(range.upperBound)])
                 } else if !tables.isEmpty, let table = tables[pair] {
-                    look(table.plain)
+                    scanCandidateRules(table.plain)
                     let met = conditions ?? question.conditions
                     conditions = met
                     for condition in met {
-                        if let group = table.byCondition[condition] { look(group) }
+                        if let group = table.byCondition[condition] { scanCandidateRules(group) }
                     }
                 }
             }
@@ -144,25 +144,25 @@ struct PolicyIndex: Sendable {
     }
 
     /// Returns the index of the first rule that matches every flow that `rule` matches.
-    func first(covering rule: PolicyRule, in rules: [PolicyRule]) -> Int? {
+    func firstRuleIndex(covering rule: PolicyRule, in rules: [PolicyRule]) -> Int? {
         guard let from = rule.from.patterns.first, let to = rule.to.patterns.first else { return nil }
         var found = Int32.max
-        func look(_ candidates: some Collection<Int32>) {
+        func scanCandidateRules(_ candidates: some Collection<Int32>) {
             for index in candidates where index < found {
-                if rules[Int(index)].covers(rule) { found = index }
+                if rules[Int(index)].matchesAllFlows(of: rule) { found = index }
             }
         }
         // A covering rule is filed under a condition that this rule also has, so only those conditions need to be searched.
         let conditions = Set(rule.conditionKinds.joined())
-        for from in matchingPatterns(from) {
-            for to in matchingPatterns(to) {
+        for from in matchingPatternIDs(from) {
+            for to in matchingPatternIDs(to) {
                 let pair = PatternPair(from: from, to: to)
                 if let range = ranges[pair] {
-                    look(entries[Int(range.lowerBound)..<Int(range.upperBound)])
+                    scanCandidateRules(entries[Int(range.lowerBound)..<Int(range.upperBound)])
                 } else if let table = tables[pair] {
-                    look(table.plain)
+                    scanCandidateRules(table.plain)
                     for condition in conditions {
-                        if let group = table.byCondition[condition] { look(group) }
+                        if let group = table.byCondition[condition] { scanCandidateRules(group) }
                     }
                 }
             }
@@ -171,19 +171,19 @@ struct PolicyIndex: Sendable {
     }
 
     /// Returns the numbers of the patterns that could match a workload, omitting names that no rule uses.
-    private func matchingPatterns(_ workload: WorkloadName) -> [UInt64] {
-        matchingPatterns(namespace: numbers[workload.namespace], name: numbers[workload.name])
+    private func matchingPatternIDs(_ workload: WorkloadName) -> [UInt64] {
+        matchingPatternIDs(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
 
     /// Returns the numbers of the patterns that are equal to or wider than `pattern`.
-    private func matchingPatterns(_ pattern: IdentityPattern) -> [UInt64] {
-        func known(_ part: IdentityPattern.NameComponent) -> UInt32? {
+    private func matchingPatternIDs(_ pattern: IdentityPattern) -> [UInt64] {
+        func internedID(_ part: IdentityPattern.NameComponent) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }
         }
-        return matchingPatterns(namespace: known(pattern.namespace), name: known(pattern.name))
+        return matchingPatternIDs(namespace: internedID(pattern.namespace), name: internedID(pattern.name))
     }
 
-    private func matchingPatterns(namespace: UInt32?, name: UInt32?) -> [UInt64] {
+    private func matchingPatternIDs(namespace: UInt32?, name: UInt32?) -> [UInt64] {
         var variants: [UInt64] = [0]
         if let name { variants.append(UInt64(name)) }
         if let namespace {

@@ -52,7 +52,7 @@ extension PolicyDocument {
         for rules in [rules, channelRules, requestRules] {
             for (index, rule) in rules.enumerated() {
                 for kind in rule.problems(issuedAt: issuedAt) {
-                    problems.append(PolicyProblem(kind, in: rule.location(index)))
+                    problems.append(PolicyProblem(kind, in: rule.ruleLabel(index: index)))
                 }
             }
         }
@@ -61,17 +61,17 @@ extension PolicyDocument {
         }
         return problems
             + [rules, channelRules, requestRules].flatMap {
-                PolicyDocument.duplicates(in: $0) + PolicyDocument.shadowedAllowRules(in: $0)
+                PolicyDocument.duplicateRuleProblems(in: $0) + PolicyDocument.shadowedAllowRules(in: $0)
             }
     }
 
-    private static func duplicates(in rules: [PolicyRule]) -> [PolicyProblem] {
+    private static func duplicateRuleProblems(in rules: [PolicyRule]) -> [PolicyProblem] {
         var first: [[UInt8]: Int] = [:]
         var problems: [PolicyProblem] = []
         for (index, rule) in rules.enumerated() {
             let conditions = SHA256.hash(rule.normalized.conditions.item.encoded())
             if let other = first[conditions] {
-                problems.append(PolicyProblem(.duplicate(of: other), in: rule.location(index)))
+                problems.append(PolicyProblem(.duplicate(of: other), in: rule.ruleLabel(index: index)))
             } else {
                 first[conditions] = index
             }
@@ -84,8 +84,8 @@ extension PolicyDocument {
         guard !denies.isEmpty else { return [] }
         var problems: [PolicyProblem] = []
         for (index, rule) in rules.enumerated() where rule.action == .allow {
-            if let deny = denies.first(covering: rule, in: rules) {
-                problems.append(PolicyProblem(.covered(by: deny), in: rule.location(index)))
+            if let deny = denies.firstRuleIndex(covering: rule, in: rules) {
+                problems.append(PolicyProblem(.covered(by: deny), in: rule.ruleLabel(index: index)))
             }
         }
         return problems
@@ -95,7 +95,7 @@ extension PolicyDocument {
 extension PolicyRule {
     /// Returns the rule's name in decisions and problems, such as `deny[3] "no-batch"`. `index` is its position among all rules
     /// of its kind.
-    func location(_ index: Int) -> String {
+    func ruleLabel(index: Int) -> String {
         "\(kind == .flows ? "" : kind.rawValue + " ")\(action.name)[\(index)] \"\(name)\""
     }
 
@@ -137,24 +137,25 @@ extension PolicyRule {
     ///
     /// Versions are compared as exact strings. Comparing them as prefixes could find new mistakes in a policy that is already in
     /// force, which then couldn't be signed again.
-    func covers(_ other: PolicyRule) -> Bool {
+    func matchesAllFlows(of other: PolicyRule) -> Bool {
         guard from.covers(other.from), to.covers(other.to), window.covers(other.window),
             self.protocol == nil || self.protocol == other.protocol
         else { return false }
-        return PolicyRule.covers(ports, other.ports) && PolicyRule.covers(topics, other.topics)
-            && PolicyRule.covers(requests, other.requests)
-            && (channels?.contains("*") == true || PolicyRule.covers(channels, other.channels))
+        return PolicyRule.isSuperset(ports, of: other.ports)
+            && PolicyRule.isSuperset(topics, of: other.topics)
+            && PolicyRule.isSuperset(requests, of: other.requests)
+            && (channels?.contains("*") == true || PolicyRule.isSuperset(channels, of: other.channels))
     }
 
     /// Returns whether `wider` contains all of `narrower`. Nil means any value.
-    fileprivate static func covers<Value: Equatable>(_ wider: [Value]?, _ narrower: [Value]?) -> Bool {
+    fileprivate static func isSuperset<Value: Equatable>(_ wider: [Value]?, of narrower: [Value]?) -> Bool {
         guard let wider else { return true }
         return narrower?.allSatisfy { wider.contains($0) } ?? false
     }
 }
 
-extension PolicyRule.Party {
-    fileprivate var normalized: PolicyRule.Party {
+extension PolicyRule.WorkloadMatcher {
+    fileprivate var normalized: PolicyRule.WorkloadMatcher {
         var party = self
         party.patterns = Array(Set(patterns)).sorted { $0.description < $1.description }
         party.versions = versions.map { Array(Set($0)).sorted() }
@@ -164,20 +165,20 @@ extension PolicyRule.Party {
         return party
     }
 
-    fileprivate func covers(_ other: PolicyRule.Party) -> Bool {
+    fileprivate func covers(_ other: PolicyRule.WorkloadMatcher) -> Bool {
         guard other.patterns.allSatisfy({ narrow in patterns.contains { $0.covers(narrow) } }),
             labels.allSatisfy({ other.labels[$0.key] == $0.value }),
-            PolicyRule.covers(versions, other.versions)
+            PolicyRule.isSuperset(versions, of: other.versions)
         else { return false }
         if executables == nil { return true }
         // If the narrower rule accepts a self-reported executable digest, the wider rule must accept one too.
-        return PolicyRule.covers(executables, other.executables)
+        return PolicyRule.isSuperset(executables, of: other.executables)
             && (believesOwnWord || !other.believesOwnWord)
     }
 }
 
-extension PolicyRule.Window {
-    fileprivate func covers(_ other: PolicyRule.Window) -> Bool {
+extension PolicyRule.TimeWindow {
+    fileprivate func covers(_ other: PolicyRule.TimeWindow) -> Bool {
         if let notBefore {
             guard let start = other.notBefore, start >= notBefore else { return false }
         }

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension PolicyRule {
-    private enum Key {
+    private enum RuleFieldKey {
         static let action: UInt64 = 0
         static let name: UInt64 = 1
         static let from: UInt64 = 2
@@ -22,24 +22,24 @@ extension PolicyRule {
 
     func encoded() -> [UInt8] {
         var fields = conditions
-        fields[Key.name] = .text(name)
+        fields[RuleFieldKey.name] = .text(name)
         return fields.item.encoded()
     }
 
     /// The rule's encoded fields except its name. Two rules with equal conditions are equivalent.
     var conditions: CBORFields {
         var fields = CBORFields()
-        fields[Key.action] = .unsigned(action.rawValue)
-        fields[Key.from] = from.item
-        fields[Key.to] = to.item
-        fields[Key.ports] = ports.map { .array($0.map { .unsigned(UInt64($0)) }) }
-        fields[Key.protocol] = self.protocol.map { .unsigned(UInt64($0.rawValue)) }
-        fields[Key.topics] = topics.map { .texts($0) }
-        fields[Key.channels] = channels.map { .texts($0) }
-        fields[Key.requests] = requests.map { .texts($0.map(\.description)) }
-        fields[Key.notBefore] = window.notBefore.map(\.item)
-        fields[Key.notAfter] = window.notAfter.map(\.item)
-        fields[Key.daily] = window.daily.map {
+        fields[RuleFieldKey.action] = .unsigned(action.rawValue)
+        fields[RuleFieldKey.from] = from.item
+        fields[RuleFieldKey.to] = to.item
+        fields[RuleFieldKey.ports] = ports.map { .array($0.map { .unsigned(UInt64($0)) }) }
+        fields[RuleFieldKey.protocol] = self.protocol.map { .unsigned(UInt64($0.rawValue)) }
+        fields[RuleFieldKey.topics] = topics.map { .texts($0) }
+        fields[RuleFieldKey.channels] = channels.map { .texts($0) }
+        fields[RuleFieldKey.requests] = requests.map { .texts($0.map(\.description)) }
+        fields[RuleFieldKey.notBefore] = window.notBefore.map(\.item)
+        fields[RuleFieldKey.notAfter] = window.notAfter.map(\.item)
+        fields[RuleFieldKey.daily] = window.daily.map {
             .array([.unsigned(UInt64($0.start)), .unsigned(UInt64($0.end))])
         }
         return fields
@@ -51,44 +51,47 @@ extension PolicyRule {
     init(canonical bytes: [UInt8], kind: Kind = .flows) throws(PolicyError) {
         let lastKey: UInt64 =
             switch kind {
-            case .flows: Key.daily
-            case .channels: Key.channels
-            case .requests: Key.requests
+            case .flows: RuleFieldKey.daily
+            case .channels: RuleFieldKey.channels
+            case .requests: RuleFieldKey.requests
             }
         let fields = try CBORFields(
-            policy: bytes, of: "rule", keys: Key.action...lastKey)
+            policy: bytes, of: "rule", keys: RuleFieldKey.action...lastKey)
         do throws(CBORError) {
             self.init(
-                try fields.enumCase(Key.action, "rule's action"),
-                name: try fields.text(Key.name, "rule's name"),
-                from: try Party(fields[Key.from], "from"), to: try Party(fields[Key.to], "to"))
+                try fields.enumCase(RuleFieldKey.action, "rule's action"),
+                name: try fields.text(RuleFieldKey.name, "rule's name"),
+                from: try WorkloadMatcher(fields[RuleFieldKey.from], "from"),
+                to: try WorkloadMatcher(fields[RuleFieldKey.to], "to"))
             try readConditions(fields)
             if kind == .requests {
-                requests = try fields.texts(Key.requests) { try RequestRule(parsing: $0) }
+                requests = try fields.texts(RuleFieldKey.requests) { try RequestRule(parsing: $0) }
             }
-            if kind == .channels { channels = try fields.texts(Key.channels, "rule's channels") }
+            if kind == .channels { channels = try fields.texts(RuleFieldKey.channels, "rule's channels") }
             guard encoded() == bytes else { throw .unexpected(field: "rule's encoding") }
         } catch { throw PolicyError(error) }
         if let field = firstInvalidField { throw .invalid(field: "rule's \(field)") }
     }
 
     private mutating func readConditions(_ fields: CBORFields) throws(CBORError) {
-        if fields.has(Key.ports) {
-            ports = try fields.list(Key.ports, "rule's ports") {
+        if fields.has(RuleFieldKey.ports) {
+            ports = try fields.list(RuleFieldKey.ports, "rule's ports") {
                 $0.asUnsigned.flatMap(UInt16.init(exactly:))
             }
         }
-        if fields.has(Key.protocol) { self.protocol = try fields.enumCase(Key.protocol, "rule's protocol") }
-        if fields.has(Key.topics) { topics = try fields.texts(Key.topics, "rule's topics") }
-        if fields.has(Key.notBefore) {
-            window.notBefore = try fields.wallTime(Key.notBefore, "rule's not-before")
+        if fields.has(RuleFieldKey.protocol) {
+            self.protocol = try fields.enumCase(RuleFieldKey.protocol, "rule's protocol")
         }
-        if fields.has(Key.notAfter) {
-            window.notAfter = try fields.wallTime(Key.notAfter, "rule's not-after")
+        if fields.has(RuleFieldKey.topics) { topics = try fields.texts(RuleFieldKey.topics, "rule's topics") }
+        if fields.has(RuleFieldKey.notBefore) {
+            window.notBefore = try fields.wallTime(RuleFieldKey.notBefore, "rule's not-before")
         }
-        guard let item = fields[Key.daily] else { return }
+        if fields.has(RuleFieldKey.notAfter) {
+            window.notAfter = try fields.wallTime(RuleFieldKey.notAfter, "rule's not-after")
+        }
+        guard let item = fields[RuleFieldKey.daily] else { return }
         let daily = try CBORFields(array: item, of: "rule's daily window", count: 2)
-        window.daily = try Window.Daily(
+        window.daily = try TimeWindow.DailyPeriod(
             start: UInt16(daily.unsigned(0, below: 1440)), end: UInt16(daily.unsigned(1, in: 0...1440)))
     }
 
@@ -123,8 +126,8 @@ extension PolicyRule {
     }
 }
 
-extension PolicyRule.Party {
-    private enum Key {
+extension PolicyRule.WorkloadMatcher {
+    private enum RulePartyFieldKey {
         static let patterns: UInt64 = 0
         static let labels: UInt64 = 1
         static let versions: UInt64 = 2
@@ -134,28 +137,32 @@ extension PolicyRule.Party {
 
     fileprivate var item: CBOR {
         var fields = CBORFields()
-        fields[Key.patterns] = .texts(patterns.map(\.description))
-        fields[Key.labels] =
+        fields[RulePartyFieldKey.patterns] = .texts(patterns.map(\.description))
+        fields[RulePartyFieldKey.labels] =
             labels.isEmpty ? nil : .textKeyedMap(labels, as: CBOR.text)
-        fields[Key.versions] = versions.map { .texts($0) }
-        fields[Key.executables] = executables.map { .byteStrings($0) }
-        fields[Key.believesOwnWord] = believesOwnWord ? .bool(true) : nil
+        fields[RulePartyFieldKey.versions] = versions.map { .texts($0) }
+        fields[RulePartyFieldKey.executables] = executables.map { .byteStrings($0) }
+        fields[RulePartyFieldKey.believesOwnWord] = believesOwnWord ? .bool(true) : nil
         return fields.item
     }
 
     fileprivate init(_ item: CBOR?, _ end: String) throws(CBORError) {
         let fields = try CBORFields(item, of: "rule's \(end)")
-        guard fields.hasOnly(Key.patterns...Key.believesOwnWord) else {
+        guard fields.hasOnlyKeys(in: RulePartyFieldKey.patterns...RulePartyFieldKey.believesOwnWord) else {
             throw .unexpected(field: "rule's \(end): unknown condition")
         }
-        self.init(try fields.texts(Key.patterns, as: IdentityPattern.init(written:)))
-        if fields.has(Key.labels) { labels = try fields.textKeyedMap(Key.labels, "labels", as: \.asText) }
-        if fields.has(Key.versions) { versions = try fields.texts(Key.versions, "rule's versions") }
-        if fields.has(Key.executables) {
-            executables = try fields.byteStrings(Key.executables, "rule's executables")
+        self.init(try fields.texts(RulePartyFieldKey.patterns, as: IdentityPattern.init(written:)))
+        if fields.has(RulePartyFieldKey.labels) {
+            labels = try fields.textKeyedMap(RulePartyFieldKey.labels, "labels", as: \.asText)
         }
-        if fields.has(Key.believesOwnWord) {
-            believesOwnWord = try fields.bool(Key.believesOwnWord, "rule's own word")
+        if fields.has(RulePartyFieldKey.versions) {
+            versions = try fields.texts(RulePartyFieldKey.versions, "rule's versions")
+        }
+        if fields.has(RulePartyFieldKey.executables) {
+            executables = try fields.byteStrings(RulePartyFieldKey.executables, "rule's executables")
+        }
+        if fields.has(RulePartyFieldKey.believesOwnWord) {
+            believesOwnWord = try fields.bool(RulePartyFieldKey.believesOwnWord, "rule's own word")
         }
     }
 
@@ -193,7 +200,7 @@ extension CBORFields {
         }
     }
 
-    func hasOnly(_ keys: ClosedRange<UInt64>) -> Bool {
+    func hasOnlyKeys(in keys: ClosedRange<UInt64>) -> Bool {
         pairs.allSatisfy { $0.key.asUnsigned.map(keys.contains) == true }
     }
 }

@@ -18,7 +18,7 @@ package struct PolicyRule: Hashable, Sendable {
     }
 
     /// The conditions on one end of a flow. All must hold.
-    package struct Party: Hashable, Sendable {
+    package struct WorkloadMatcher: Hashable, Sendable {
         /// The patterns of which the workload's name must match one. `namespace/*` matches a whole namespace, and `*/*` any workload.
         package var patterns: [IdentityPattern]
         /// The certificate must have all of these labels.
@@ -32,14 +32,14 @@ package struct PolicyRule: Hashable, Sendable {
 
         package init(_ patterns: [IdentityPattern]) { self.patterns = patterns }
 
-        package static let anyone = Party([IdentityPattern(namespace: .any, name: .any)])
+        package static let anyone = WorkloadMatcher([IdentityPattern(namespace: .any, name: .any)])
     }
 
     /// The times, in UTC, at which a rule applies. All of the given conditions must be met.
-    package struct Window: Hashable, Sendable {
+    package struct TimeWindow: Hashable, Sendable {
         /// A daily period in minutes after midnight, from `start` up to but excluding `end`. It wraps past midnight if `end` is
         /// earlier than `start`.
-        package struct Daily: Hashable, Sendable {
+        package struct DailyPeriod: Hashable, Sendable {
             package var start: UInt16
             package var end: UInt16
 
@@ -51,22 +51,22 @@ package struct PolicyRule: Hashable, Sendable {
 
         package var notBefore: WallTime?
         package var notAfter: WallTime?
-        package var daily: Daily?
+        package var daily: DailyPeriod?
 
-        package init(notBefore: WallTime? = nil, notAfter: WallTime? = nil, daily: Daily? = nil) {
+        package init(notBefore: WallTime? = nil, notAfter: WallTime? = nil, daily: DailyPeriod? = nil) {
             self.notBefore = notBefore
             self.notAfter = notAfter
             self.daily = daily
         }
 
-        static let always = Window()
+        static let always = TimeWindow()
     }
 
     package var action: Action
     /// The rule's human-readable name, which appears in flow records.
     package var name: String
-    package var from: Party
-    package var to: Party
+    package var from: WorkloadMatcher
+    package var to: WorkloadMatcher
     /// The destination ports that the rule matches, or nil for any port.
     package var ports: [UInt16]?
     package var `protocol`: FlowProtocol?
@@ -77,11 +77,11 @@ package struct PolicyRule: Hashable, Sendable {
     package var channels: [String]?
     /// The HTTP requests to which the rule is limited. Nil in other kinds of rules.
     package var requests: [RequestRule]?
-    package var window = Window.always
+    package var window = TimeWindow.always
 
     package var kind: Kind { channels != nil ? .channels : requests != nil ? .requests : .flows }
 
-    package init(_ action: Action, name: String, from: Party, to: Party) {
+    package init(_ action: Action, name: String, from: WorkloadMatcher, to: WorkloadMatcher) {
         self.action = action
         self.name = name
         self.from = from
@@ -164,14 +164,14 @@ extension PolicyRule {
         if let ports, !ports.contains(question.port.port) { return false }
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
-        if let channels, !covers(question.channel, by: channels) { return false }
+        if let channels, !matchesChannel(question.channel, patterns: channels) { return false }
         if requests != nil, question.channel != nil || question.to.workload.isSystemWorkload { return false }
         return from.conditionsHold(for: question.from) && to.conditionsHold(for: question.to)
     }
 }
 
 extension PolicyRule {
-    private func covers(_ channel: PolicyQuery.Channel?, by patterns: [String]) -> Bool {
+    private func matchesChannel(_ channel: PolicyQuery.Channel?, patterns: [String]) -> Bool {
         switch channel {
         case nil: false
         // When the query asks whether any channel is allowed, a deny rule matches only if it covers all channels.
@@ -181,7 +181,7 @@ extension PolicyRule {
     }
 }
 
-extension PolicyRule.Party {
+extension PolicyRule.WorkloadMatcher {
     /// Returns whether the subject meets the label, version and executable conditions. Name patterns aren't checked.
     fileprivate func conditionsHold(for subject: PolicySubject) -> Bool {
         for (name, value) in labels where subject.labels[name] != value { return false }
@@ -199,7 +199,7 @@ extension PolicyRule.Party {
     }
 }
 
-extension PolicyRule.Window {
+extension PolicyRule.TimeWindow {
     package var isAlways: Bool { self == .always }
 
     package func contains(_ time: WallTime) -> Bool {
@@ -209,7 +209,7 @@ extension PolicyRule.Window {
     }
 }
 
-extension PolicyRule.Window.Daily {
+extension PolicyRule.TimeWindow.DailyPeriod {
     func contains(_ minute: UInt16) -> Bool {
         start <= end ? (start..<end).contains(minute) : minute >= start || minute < end
     }

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A policy of a higher epoch replaces those whose locks, revocations and rules it incorporates (`PolicyLedger`). A
+//   A policy of a higher epoch replaces those whose locks, revocations and rules it incorporates (`PolicyMergeLedger`). A
 //   policy that was signed without knowledge of them is held alongside them. The strictest verdict of all then
 //   applies, until the next signed policy merges them.
 //
@@ -18,7 +18,7 @@ import Identity
 import Primitives
 
 package struct PolicyStore: Sendable {
-    package enum Change: Hashable, Sendable {
+    package enum PolicyAcceptResult: Hashable, Sendable {
         /// The policy is now the one with the highest epoch. Others may remain in force alongside it.
         case adopted
         /// The policy is in force beside those already held.
@@ -79,16 +79,16 @@ package struct PolicyStore: Sendable {
     }
 
     /// Verifies a policy against `bundle` and stores it, unless it is already known or superseded.
-    package mutating func accept(
+    package mutating func verifyAndStore(
         _ policy: SignedPolicy, bundle: TrustBundle
-    ) throws(PolicyError) -> Change {
+    ) throws(PolicyError) -> PolicyAcceptResult {
         guard self.policy(of: policy.head) == nil else { return .known }
         try bundle.verify(policy)
         let epoch = policy.document.epoch
         let isJoined = policy.document.hasLedger || policies.contains(where: \.document.hasLedger)
         guard isJoined || epoch >= head.epoch else { throw .olderEpoch(epoch, held: head.epoch) }
         for held in policies.validPolicies {
-            if let keyID = held.revokedKey(of: policy) { throw .revokedKey(keyID: keyID) }
+            if let keyID = held.revokedSigningKeyID(of: policy) { throw .revokedKey(keyID: keyID) }
         }
         guard isJoined else { return try acceptLegacyPolicy(policy) }
         guard !isSuperseded(policy) else {
@@ -96,53 +96,56 @@ package struct PolicyStore: Sendable {
             outdated.append(policy.head)
             return .known
         }
-        let endsOthers = policies.validPolicies.contains { policy.revokedKey(of: $0) != nil }
+        let endsOthers = policies.validPolicies.contains { policy.revokedSigningKeyID(of: $0) != nil }
         try insert(policy)
-        if endsOthers { restoreReplaced() }
+        if endsOthers { reinstateReplacedPolicies() }
         return head == policy.head ? .adopted : .conflict
     }
 
     /// Restores an entry of `replaced` that an earlier node process saved.
-    package mutating func restore(replaced policy: SignedPolicy, bundle: TrustBundle) {
-        if (try? bundle.verify(policy)) != nil { retainReplaced(policy) }
+    package mutating func restoreReplacedPolicy(_ policy: SignedPolicy, bundle: TrustBundle) {
+        if (try? bundle.verify(policy)) != nil { retainReplacedPolicy(policy) }
     }
 
     private func isSuperseded(_ policy: SignedPolicy) -> Bool {
         policies.validPolicies.contains {
-            $0.document.epoch > policy.document.epoch && $0.incorporates(policy)
+            $0.document.epoch > policy.document.epoch && $0.includesAllChanges(of: policy)
         }
     }
 
     private mutating func insert(_ policy: SignedPolicy) throws(PolicyError) {
         let epoch = policy.document.epoch
-        let leaving = policies.filter { $0.document.epoch < epoch && replaces(policy, $0) }
+        let leaving = policies.filter { $0.document.epoch < epoch && doesPolicy(policy, replace: $0) }
         guard policies.count - leaving.count < Limits.policySettlesMaximum else {
             throw .frozen(epoch: head.epoch)
         }
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
-        for held in leaving where policy.revokedKey(of: held) == nil { retainReplaced(held) }
+        for held in leaving where policy.revokedSigningKeyID(of: held) == nil { retainReplacedPolicy(held) }
         // Discard all replaced policies if the new one has no merge ledger. Releases without ledgers remove locks and revocations
         // without a trace.
-        replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(of: policy) }
+        replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(as: policy) }
     }
 
-    private mutating func retainReplaced(_ policy: SignedPolicy) {
+    private mutating func retainReplacedPolicy(_ policy: SignedPolicy) {
         guard keepsReplaced else { return }
-        let others = replaced.filter { !$0.hasSameSigningKey(of: policy) }
+        let others = replaced.filter { !$0.hasSameSigningKey(as: policy) }
         replaced = (others + [policy]).suffix(Limits.policySettlesMaximum)
     }
 
-    private mutating func restoreReplaced() {
+    private mutating func reinstateReplacedPolicies() {
         outdated = []
         endings = endings + 1
         for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isSuperseded(policy) {
-            guard policies.validPolicies.allSatisfy({ $0.revokedKey(of: policy) == nil }) else { continue }
+            guard policies.validPolicies.allSatisfy({ $0.revokedSigningKeyID(of: policy) == nil }) else {
+                continue
+            }
             try? insert(policy)
         }
     }
 
-    private mutating func acceptLegacyPolicy(_ policy: SignedPolicy) throws(PolicyError) -> Change {
+    private mutating func acceptLegacyPolicy(_ policy: SignedPolicy) throws(PolicyError) -> PolicyAcceptResult
+    {
         let epoch = policy.document.epoch
         if hasConflict {
             guard epoch > head.epoch, heads.allSatisfy(policy.document.settles.contains) else {
@@ -157,8 +160,8 @@ package struct PolicyStore: Sendable {
     }
 
     /// Returns whether `next`, which has a higher epoch, replaces the stored policy `earlier`.
-    private func replaces(_ next: SignedPolicy, _ earlier: SignedPolicy) -> Bool {
-        if next.incorporates(earlier) { return true }
+    private func doesPolicy(_ next: SignedPolicy, replace earlier: SignedPolicy) -> Bool {
+        if next.includesAllChanges(of: earlier) { return true }
         // A policy from a release without ledgers replaces the stored policy that has the highest epoch.
         return !next.document.hasLedger
             && policies.count { $0.document.epoch >= earlier.document.epoch } == 1
@@ -167,18 +170,18 @@ package struct PolicyStore: Sendable {
 
 extension SignedPolicy {
     /// Returns whether this policy, of a higher epoch, can replace `earlier` without losing anything.
-    fileprivate func incorporates(_ earlier: SignedPolicy) -> Bool {
-        if revokedKey(of: earlier) != nil { return true }
-        if document.hasLedger { return document.covers(earlier) }
-        return document.settles.contains(earlier.head) || hasSameSigningKey(of: earlier)
+    fileprivate func includesAllChanges(of earlier: SignedPolicy) -> Bool {
+        if revokedSigningKeyID(of: earlier) != nil { return true }
+        if document.hasLedger { return document.includesAllChanges(of: earlier) }
+        return document.settles.contains(earlier.head) || hasSameSigningKey(as: earlier)
     }
 
-    fileprivate func hasSameSigningKey(of other: SignedPolicy) -> Bool {
+    fileprivate func hasSameSigningKey(as other: SignedPolicy) -> Bool {
         certificate.signingKey == other.certificate.signingKey
     }
 
     /// Returns the key ID by which this policy revokes the signing key of `other`, or nil if it doesn't.
-    fileprivate func revokedKey(of other: SignedPolicy) -> [UInt8]? {
+    fileprivate func revokedSigningKeyID(of other: SignedPolicy) -> [UInt8]? {
         let ids = other.certificate.revocableKeyIDs
         return ids.first { keyID in document.revocations.contains { $0.subject == .issuer(keyID: keyID) } }
     }
@@ -187,7 +190,7 @@ extension SignedPolicy {
 extension [SignedPolicy] {
     /// The valid policies: those whose signing key isn't revoked by another valid policy.
     package var validPolicies: [SignedPolicy] {
-        count < 2 ? self : filter { !isInvalidated($0, besides: [$0.head]) }
+        count < 2 ? self : filter { !isSignerRevoked(of: $0, ignoring: [$0.head]) }
     }
 
     /// The ids of revoked issuers, policy keys and operators' keys.
@@ -195,10 +198,10 @@ extension [SignedPolicy] {
         validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }
 
-    private func isInvalidated(_ policy: SignedPolicy, besides asked: [PolicyHead]) -> Bool {
+    private func isSignerRevoked(of policy: SignedPolicy, ignoring asked: [PolicyHead]) -> Bool {
         contains { other in
-            !asked.contains(other.head) && other.revokedKey(of: policy) != nil
-                && !isInvalidated(other, besides: asked + [other.head])
+            !asked.contains(other.head) && other.revokedSigningKeyID(of: policy) != nil
+                && !isSignerRevoked(of: other, ignoring: asked + [other.head])
         }
     }
 }

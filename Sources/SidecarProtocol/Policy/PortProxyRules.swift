@@ -39,16 +39,16 @@ package struct PortProxyRules: Hashable, Sendable {
 
     /// Decides whether a client may use a `publish` entry that forwards to a callee. The entry is looked up again, because the
     /// list may have changed.
-    package func decision(_ line: PortPublication, client: IPAddress) -> Decision {
+    package func clientAdmissionDecision(_ line: PortPublication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
             $0.publication.sharesSocket(with: line) && $0.publication.callee == line.callee
                 && $0.publication.target == line.target
         }
-        return index.map { decision($0, client: client) } ?? .unpublished
+        return index.map { clientAdmissionDecision(entryIndex: $0, client: client) } ?? .unpublished
     }
 
     /// Decides whether a client may connect through the `publish` entry at `index`.
-    package func decision(_ index: Int, client: IPAddress) -> Decision {
+    package func clientAdmissionDecision(entryIndex index: Int, client: IPAddress) -> Decision {
         let entry = entries[index]
         guard entry.decision.isAllowed, !entry.publication.from.isEmpty else { return entry.decision }
         guard entry.publication.from.contains(where: { $0.contains(client) }) else {
@@ -64,7 +64,7 @@ extension Decision {
 }
 
 /// The port proxy's report on an outside client.
-package struct PortProxyReport: Hashable, Sendable {
+package struct OutsideClientReport: Hashable, Sendable {
     package enum Event: Hashable, Sendable {
         case opened
         case closed(CloseReason)
@@ -101,7 +101,7 @@ package struct PortProxyReport: Hashable, Sendable {
 extension PolicyQuery {
     /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's port relay is
     /// also checked as coming from outside clients.
-    package static func flow(
+    package static func forFlow(
         from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
     ) -> PolicyQuery {
         var question = PolicyQuery(from: from, to: to, port: port)
@@ -126,7 +126,7 @@ extension PolicyQuery {
 
     /// Returns the policy query for outside clients at a `publish` entry, or nil if the entry's clients don't count as outside
     /// clients. The query covers both the target workload and the workload that admits the clients.
-    package static func outsideClients(
+    package static func forOutsideClients(
         _ publication: PortPublication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuery? {
         guard !configuration.hasOnlyLocalClients(at: publication) else { return nil }
@@ -154,23 +154,25 @@ extension Authorizer {
         let relayed = publication.callee == nil ? configuration.forwardingTarget(of: publication) : nil
         let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
         let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
-        guard let question = PolicyQuery.outsideClients(publication, of: configuration, standing.subject)
+        guard let question = PolicyQuery.forOutsideClients(publication, of: configuration, standing.subject)
         else {
             return named
         }
-        return decide(question, onTopOf: named, at: now)
+        return applyPolicy(question, to: named, at: now)
     }
 
     /// Returns the policy's denial, if any, of forwarding an outside client to an instance that reported `port`. The policy's
     /// request rules for outside clients can be enforced only if that instance inspects requests and knows their origin.
-    package func refusal(toForward line: PortPublication, to port: Verdicts.Port, at now: Now) -> Decision? {
+    package func outsideClientForwardingDenial(
+        toForward line: PortPublication, to port: PortVerdicts.Port, at now: Now
+    ) -> Decision? {
         guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
-            var question = PolicyQuery.outsideClients(line, of: configuration, standing.subject)
+            var question = PolicyQuery.forOutsideClients(line, of: configuration, standing.subject)
         else { return nil }
         question.isInspected = false
-        let decision: Decision = decide(question, onTopOf: .allow(""), at: now)
+        let decision: Decision = applyPolicy(question, to: .allow(""), at: now)
         guard !decision.isAllowed else { return nil }
-        return port.http == nil || decision.reason != .policy ? decision : .deny(Remedy.unknownOrigin)
+        return port.http == nil || decision.reason != .policy ? decision : .deny(RefusalAdvice.unknownOrigin)
     }
 }
 

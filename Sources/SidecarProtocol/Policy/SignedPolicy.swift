@@ -71,7 +71,7 @@ extension PolicyDocument {
     package func signedWithoutValidation(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
-        let signed = SignedBytes(body: body(), context: .policy, signedBy: key)
+        let signed = SignedBytes(body: encodedBody(), context: .policy, signedBy: key)
         return try SignedPolicy(
             canonical: CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded())
     }

@@ -7,7 +7,7 @@ import Primitives
 import Workloads
 
 package struct TrafficSplit: Hashable, Sendable {
-    package struct Share: Hashable, Sendable {
+    package struct VersionWeight: Hashable, Sendable {
         /// The version prefix as written. `VersionPrefix` defines which versions it matches.
         package var version: String
         /// The version's weight, relative to the sum of all weights.
@@ -20,11 +20,11 @@ package struct TrafficSplit: Hashable, Sendable {
     }
 
     package var workload: WorkloadName
-    package var shares: [Share]
+    package var shares: [VersionWeight]
     /// The time at which the weights were set. Earlier traffic isn't counted toward them.
     package var since: WallTime
 
-    package init(_ workload: WorkloadName, _ shares: [Share], since: WallTime) {
+    package init(_ workload: WorkloadName, _ shares: [VersionWeight], since: WallTime) {
         self.workload = workload
         self.shares = shares
         self.since = since
@@ -69,7 +69,7 @@ extension TrafficSplit {
         since = try fields.wallTime(1)
         shares = try fields.list(2) { item in
             let row = try CBORFields(array: item, count: 2)
-            return try Share(row.text(0), row.integer(1))
+            return try VersionWeight(row.text(0), row.integer(1))
         }
     }
 

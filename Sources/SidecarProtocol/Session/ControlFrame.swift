@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 /// The caller asks for a flow to `port` of the callee's workload.
-package struct FlowOpen: Hashable, Sendable {
+package struct FlowOpenRequest: Hashable, Sendable {
     package var port: ServicePort
     /// The source port of the caller's workload. The callee's workload sees the same port if it is free.
     package var sourcePort: UInt16
@@ -42,7 +42,7 @@ package enum CalledPorts: Hashable, Sendable {
 }
 
 /// A callee's per-port access decisions for one caller. They are sent after each CALLS frame, and whenever they change.
-package struct Verdicts: Hashable, Sendable {
+package struct PortVerdicts: Hashable, Sendable {
     package enum Verdict: UInt8, Hashable, Sendable {
         case deny = 0
         case allow = 1
@@ -99,14 +99,14 @@ package struct Verdicts: Hashable, Sendable {
 /// The frames that a session passes to its owner, `PeerLink`, which forwards most of them to `SidecarCore`. Data, datagrams, ends
 /// of streams, flow-control credit and re-handshakes aren't control frames.
 package enum ControlFrame: Hashable, Sendable {
-    case open(StreamID, FlowOpen)
+    case open(StreamID, FlowOpenRequest)
     case accepted(StreamID)
     /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
     case calls(CalledPorts)
     /// Like `calls`, as a numbered query for the ports on which the program is listening right now.
     case ask(CalledPorts, UInt64)
-    indirect case verdicts(Verdicts)
+    indirect case verdicts(PortVerdicts)
     /// The sender's policy head (epoch and hash). A matching head renews the lease of all flows in the session.
     case head(PolicyHead)
     /// A policy distribution message: a request, a part of a policy, or a beacon.
@@ -138,8 +138,9 @@ extension ControlFrame {
         case .open(let stream, let open): pending.append(.open, stream, open.encoded)
         case .accepted(let stream): pending.append(.accepted, stream)
         case .reset(let stream, let reason): pending.append(.reset, stream, [reason.rawValue])
-        case .calls(let interest): pending.append(.calls, body: interest.item(asking: nil))
-        case .ask(let interest, let number): pending.append(.calls, body: interest.item(asking: number))
+        case .calls(let interest): pending.append(.calls, body: interest.cborItem(queryNumber: nil))
+        case .ask(let interest, let number):
+            pending.append(.calls, body: interest.cborItem(queryNumber: number))
         case .verdicts(let verdicts): pending.append(.verdicts, body: verdicts.item)
         case .head(let head): pending.append(.head, body: head.item)
         case .policy(let message): pending.append(.policy, body: message.item)
@@ -162,23 +163,23 @@ extension ControlFrame {
     ) throws(SessionError) -> ControlFrame? {
         do {
             switch type {
-            case .open: return .open(stream, try FlowOpen(reading: body))
+            case .open: return .open(stream, try FlowOpenRequest(reading: body))
             case .accepted: return .accepted(stream)
-            case .reset: return .reset(stream, try reason(body))
+            case .reset: return .reset(stream, try decodeCloseReason(body))
             case .calls:
-                let item = try item(body)
+                let item = try decodeCBORBody(body)
                 let interest = CalledPorts(item)
                 return CalledPorts.queryNumber(item).map { .ask(interest, $0) } ?? .calls(interest)
-            case .verdicts: return .verdicts(try Verdicts(item(body)))
-            case .head: return .head(try PolicyHead(frame: item(body)))
-            case .policy: return .policy(try PolicyMessage(item(body)))
-            case .bundle: return bundle(try item(body))
+            case .verdicts: return .verdicts(try PortVerdicts(decodeCBORBody(body)))
+            case .head: return .head(try PolicyHead(frame: decodeCBORBody(body)))
+            case .policy: return .policy(try PolicyMessage(decodeCBORBody(body)))
+            case .bundle: return decodeBundleFrame(try decodeCBORBody(body))
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return PassedSocketReport(reading: body).map { .account(stream, $0) }
             case .instance: return InstanceAddressInfo(parsing: body).map { .instance($0) }
             case .finishesStreams: return .finishesStreams
-            case .goodbye: return .goodbye(try reason(body))
+            case .goodbye: return .goodbye(try decodeCloseReason(body))
             case .state: return .state(Array(body))
             case .data, .datagram, .end, .credit, .ping, .pong, .rekey1, .rekey2, .rekey3, .rekeyed:
                 return nil
@@ -187,16 +188,16 @@ extension ControlFrame {
     }
 
     /// Decodes a BUNDLE frame. Returns nil for an unknown format from a newer version, because this frame may be skipped.
-    private static func bundle(_ item: CBOR) -> ControlFrame? {
-        item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(bundle)
+    private static func decodeBundleFrame(_ item: CBOR) -> ControlFrame? {
+        item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(decodeBundleFrame)
     }
 
-    private static func item(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CBOR {
+    private static func decodeCBORBody(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CBOR {
         try CBOR(canonical: Array(body))
     }
 
     /// Decodes a close reason. An unknown reason from a newer version is read as `sessionLost`.
-    private static func reason(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CloseReason {
+    private static func decodeCloseReason(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CloseReason {
         guard let first = body.first else { throw .truncated(at: 0) }
         return CloseReason(rawValue: first) ?? .sessionLost
     }
@@ -208,7 +209,7 @@ extension PendingFrames {
     }
 }
 
-extension FlowOpen {
+extension FlowOpenRequest {
     /// The body of an OPEN frame: protocol (1 byte), port (2), source port (2), a byte that is 1 if a socket follows, and the
     /// client's length-prefixed address and port. Trailing fields are omitted if unused.
     fileprivate var encoded: [UInt8] {
@@ -265,7 +266,7 @@ extension PassedSocketReport {
 extension CalledPorts {
     /// Encodes the ports as a list, or as null for any port. A query number replaces the null, or follows the ports in a nested
     /// list, which earlier versions ignore.
-    fileprivate func item(asking number: UInt64?) -> CBOR {
+    fileprivate func cborItem(queryNumber number: UInt64?) -> CBOR {
         switch self {
         case .anyPort: number.map { .unsigned($0) } ?? .null
         case .ports(let ports):
@@ -297,7 +298,7 @@ extension PolicyHead {
     }
 }
 
-extension Verdicts {
+extension PortVerdicts {
     /// The verdicts as a CBOR array: policy head, decision epoch, ports, load and query number.
     fileprivate var item: CBOR {
         let load = load.map { [$0.item] } ?? (question == nil ? [] : [.null])
@@ -321,7 +322,7 @@ extension Verdicts {
     }
 }
 
-extension Verdicts.Port {
+extension PortVerdicts.Port {
     fileprivate var item: CBOR {
         var row: [CBOR] = [
             .unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue)),
@@ -350,7 +351,7 @@ extension Verdicts.Port {
         // Treat an unknown verdict as a denial.
         self.init(
             port: ServicePort(port, known),
-            verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny,
+            verdict: UInt8(exactly: raw).flatMap(PortVerdicts.Verdict.init) ?? .deny,
             rule: rule.truncatedRuleText,
             isStarting: fields.isTrue(4),
             http: known == .tcp ? (fields[7] ?? fields[5])?.asText.flatMap(HTTPProtocol.init) : nil)

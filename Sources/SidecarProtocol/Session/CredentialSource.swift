@@ -16,14 +16,14 @@ package final class CredentialSource {
 
     /// Records a first handshake message as answered. Returns false if any link of this source has answered it before, which
     /// indicates a replay.
-    func recordIfNew(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
+    func recordHandshakeUnlessReplayed(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
 
-    /// The keys with which a `FirstFlightGate` checks first handshake messages before they reach a session.
-    package var firstFlightKeys: FirstFlightKeys {
-        var keys = FirstFlightKeys(
+    /// The keys with which a `FirstHandshakeMessageFilter` checks first handshake messages before they reach a session.
+    package var firstFlightKeys: HandshakeTagKeys {
+        var keys = HandshakeTagKeys(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
         // The key for peers that were asked to call back.
-        keys.add(
+        keys.addTagKeys(
             [FirstFlight.tagKey(discoveryKey: current.discoveryKey.bytes)], for: .called,
             of: current.bundle.id)
         return keys
@@ -32,19 +32,19 @@ package final class CredentialSource {
     package func renew(_ credential: Credential, at now: WallTime) {
         replaced.insert(current, at: 0)
         current = credential
-        prune(at: now)
+        dropExpiredCredentials(at: now)
     }
 
     /// Returns the credential whose static key the tag of this first handshake message was computed for.
     func credential(for flight: FirstFlight, at now: WallTime) -> Credential? {
-        prune(at: now)
+        dropExpiredCredentials(at: now)
         return ([current] + replaced).first {
-            flight.isTagged(with: FirstFlight.tagKey(staticKey: $0.staticKey.publicKey))
+            flight.hasValidTag(for: FirstFlight.tagKey(staticKey: $0.staticKey.publicKey))
         }
     }
 
     /// Drops replaced credentials that have expired or exceed the limit. No clock skew is allowed for this sidecar's own certificates.
-    private func prune(at now: WallTime) {
+    private func dropExpiredCredentials(at now: WallTime) {
         replaced.removeAll { $0.certificate.notAfter <= now }
         if replaced.count > Limits.replacedCredentialsMaximum {
             replaced.removeLast(replaced.count - Limits.replacedCredentialsMaximum)

@@ -95,7 +95,7 @@ package struct FrameHeader: Hashable, Sendable {
 /// Small frames from all streams accumulate here during an event loop iteration, and are sent in one record.
 struct PendingFrames {
     /// A pending record: where its plaintext ends in `bytes`.
-    struct Record {
+    struct PendingRecord {
         var end: Int
         /// Whether this is the last record to be encrypted with the current sending key.
         var endsKey = false
@@ -104,7 +104,7 @@ struct PendingFrames {
     static let recordBytesMaximum = Limits.recordBytesMaximum - 2 - AEAD.tagByteCount
 
     private(set) var bytes: [UInt8] = []
-    private(set) var records: [Record] = []
+    private(set) var records: [PendingRecord] = []
 
     var isEmpty: Bool { bytes.isEmpty }
 
@@ -123,7 +123,7 @@ struct PendingFrames {
         if let last = records.last, !last.endsKey, last.end - start + count <= Self.recordBytesMaximum {
             records[records.count - 1].end += count
         } else {
-            records.append(Record(end: bytes.count + count))
+            records.append(PendingRecord(end: bytes.count + count))
         }
         FrameHeader(type, stream, count: body.count).withBytes { bytes.append(contentsOf: $0) }
         bytes.append(contentsOf: body)
@@ -136,7 +136,7 @@ struct PendingFrames {
     }
 
     /// Marks the last record as the final one for the current key, so that later frames are encrypted with the next key.
-    mutating func markKeyBoundary() { records[records.count - 1].endsKey = true }
+    mutating func markLastRecordOfCurrentKey() { records[records.count - 1].endsKey = true }
 
     mutating func removeAll() {
         bytes.removeAll(keepingCapacity: bytes.capacity <= Self.retainedBytesMaximum)

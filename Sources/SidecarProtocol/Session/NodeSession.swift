@@ -64,16 +64,17 @@ package struct NodeSession {
         dialling credential: Credential, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
         self.init(credential, makeEphemeral, at: now)
-        let versions = Preamble.versions
-        let preamble = Preamble(
+        let versions = HandshakePreamble.versions
+        let preamble = HandshakePreamble(
             pattern: .xx, offered: versions, chosen: versions.upperBound, domain: credential.bundle.id,
-            topic: NodeSession.topic(credential))
+            topic: NodeSession.nodesTopicID(credential))
         var state = HandshakeState(
             pattern: .XX, initiator: true, prologue: preamble.encoded, s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do {
             output = FirstFlight.encode(
-                preamble, message: try state.writeMessage(payload: []), key: NodeSession.tagKey(credential))
+                preamble, message: try state.writeMessage(payload: []),
+                key: NodeSession.handshakeTagKey(credential))
         } catch { throw .handshake(error) }
         phase = .awaitingMessage2(state)
     }
@@ -126,26 +127,28 @@ package struct NodeSession {
         var messages: [NodeMessage] = []
         do throws(SessionError) {
             var start = 0
-            while let unit = try nextUnit(from: start) {
+            while let unit = try nextMessageRange(from: start) {
                 start = unit.upperBound
-                if let message = try process(Array(input[unit]), at: now) { messages.append(message) }
+                if let message = try processHandshakeMessageOrRecord(Array(input[unit]), at: now) {
+                    messages.append(message)
+                }
             }
             input.removeFirst(start)
         } catch {
-            fail()
+            enterFailedState()
             throw error
         }
         return messages
     }
 
     /// Returns the range of the next complete message or record in `input`, without its length prefix. Returns nil if it is incomplete.
-    private func nextUnit(from start: Int) throws(SessionError) -> Range<Int>? {
+    private func nextMessageRange(from start: Int) throws(SessionError) -> Range<Int>? {
         let lengths: ClosedRange<Int>
         switch phase {
         case .awaitingFirstFlight:
             let beginning = Array(input[start...].prefix(5))
             let count = try beginning.withBytes { (raw) throws(SessionError) in
-                try FirstFlight.byteCount(raw)
+                try FirstFlight.totalByteCount(startingWith: raw)
             }
             guard let count, input.count - start >= count else { return nil }
             return start..<(start + count)
@@ -160,21 +163,23 @@ package struct NodeSession {
         return (start + 2)..<(start + 2 + length)
     }
 
-    private mutating func process(_ unit: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
+    private mutating func processHandshakeMessageOrRecord(_ unit: [UInt8], at now: Now) throws(SessionError)
+        -> NodeMessage?
+    {
         switch phase {
-        case .awaitingFirstFlight: try respondToFirstFlight(FirstFlight(parsing: unit), at: now)
+        case .awaitingFirstFlight: try respondToFirstHandshakeMessage(FirstFlight(parsing: unit), at: now)
         case .awaitingMessage2(var state):
-            let proof = try read(unit, &state)
-            let offered = Preamble.versions
+            let proof = try readHandshakeMessage(unit, &state)
+            let offered = HandshakePreamble.versions
             guard highestCommonVersion(offered, proof.versions) == offered.upperBound else {
                 throw .version(chosen: offered.upperBound, peer: proof.versions)
             }
-            let certificate = try verify(proof, state, at: now)
-            appendUnit(try write(ownProof(at: now).encoded, &state))
-            establish(state, certificate, at: now)
+            let certificate = try verifyPeerIdentity(proof, state, at: now)
+            appendLengthPrefixed(try writeHandshakeMessage(ownIdentityProof(at: now).encoded, &state))
+            completeHandshake(state, certificate, at: now)
         case .awaitingMessage3(var state):
-            let proof = try read(unit, &state)
-            establish(state, try verify(proof, state, at: now), at: now)
+            let proof = try readHandshakeMessage(unit, &state)
+            completeHandshake(state, try verifyPeerIdentity(proof, state, at: now), at: now)
         case .established: return try decryptRecord(unit, at: now)
         case .failed: break
         }
@@ -198,15 +203,15 @@ package struct NodeSession {
 
     /// Encrypts a message into the output. Throws if the session isn't established, or if the message doesn't fit into a record.
     package mutating func send(_ message: NodeMessage, at now: Now) throws(SessionError) {
-        try seal(message.encoded(), at: now)
+        try encryptRecordToOutput(message.encoded(), at: now)
     }
 
-    private mutating func seal(_ plaintext: [UInt8], at now: Now) throws(SessionError) {
+    private mutating func encryptRecordToOutput(_ plaintext: [UInt8], at now: Now) throws(SessionError) {
         guard isEstablished, var sealed = transport else { throw .handshake(.outOfTurn) }
         guard plaintext.count + AEAD.tagByteCount <= Limits.nodeRecordBytesMaximum else {
             throw .recordLength(plaintext.count + AEAD.tagByteCount)
         }
-        do { appendUnit(try sealed.send.encrypt(associatedData: [], plaintext: plaintext)) } catch {
+        do { appendLengthPrefixed(try sealed.send.encrypt(associatedData: [], plaintext: plaintext)) } catch {
             throw .record(error)
         }
         transport = sealed
@@ -214,7 +219,7 @@ package struct NodeSession {
     }
 
     /// Appends a handshake message or record to the output, with its length prefix.
-    private mutating func appendUnit(_ unit: [UInt8]) {
+    private mutating func appendLengthPrefixed(_ unit: [UInt8]) {
         output.appendBigEndian(UInt16(truncatingIfNeeded: unit.count))
         output += unit
     }
@@ -243,16 +248,16 @@ package struct NodeSession {
             case .established:
                 if let end, end <= time { throw SessionError.over }
                 if lastHeard + Limits.silenceTimeout <= time { throw SessionError.silence }
-                if lastSent + pingInterval <= time { try seal([], at: now) }
+                if lastSent + pingInterval <= time { try encryptRecordToOutput([], at: now) }
             case .failed: break
             }
         } catch {
-            fail()
+            enterFailedState()
             throw error
         }
     }
 
-    private mutating func fail() {
+    private mutating func enterFailedState() {
         phase = .failed
         input = []
         output = []
@@ -263,58 +268,62 @@ package struct NodeSession {
 // MARK: - The handshake
 
 extension NodeSession {
-    private mutating func respondToFirstFlight(_ flight: FirstFlight, at now: Now) throws(SessionError) {
+    private mutating func respondToFirstHandshakeMessage(_ flight: FirstFlight, at now: Now)
+        throws(SessionError)
+    {
         let preamble = flight.preamble
         guard preamble.pattern == .xx else { throw .malformedPreamble }
         guard preamble.domain == credential.bundle.id else { throw .otherDomain }
-        guard flight.isTagged(with: NodeSession.tagKey(credential)) else { throw .wrongPreambleTag }
-        guard highestCommonVersion(preamble.offered, Preamble.versions) == preamble.chosen else {
+        guard flight.hasValidTag(for: NodeSession.handshakeTagKey(credential)) else {
+            throw .wrongPreambleTag
+        }
+        guard highestCommonVersion(preamble.offered, HandshakePreamble.versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
         var state = HandshakeState(
             pattern: .XX, initiator: false, prologue: preamble.encoded, s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do { _ = try state.readMessage(flight.message) } catch { throw .handshake(error) }
-        appendUnit(try write(ownProof(at: now).encoded, &state))
+        appendLengthPrefixed(try writeHandshakeMessage(ownIdentityProof(at: now).encoded, &state))
         phase = .awaitingMessage3(state)
     }
 
-    private func ownProof(at now: Now) -> PeerProof {
-        var proof = PeerProof(credential, versions: Preamble.versions)
+    private func ownIdentityProof(at now: Now) -> PeerIdentityProof {
+        var proof = PeerIdentityProof(credential, versions: HandshakePreamble.versions)
         proof.statements = credential.bundle.roster.statements.map(\.encoded)
         proof.time = now.wall
         return proof
     }
 
-    private mutating func read(
+    private mutating func readHandshakeMessage(
         _ message: [UInt8], _ state: inout HandshakeState
-    ) throws(SessionError) -> PeerProof {
+    ) throws(SessionError) -> PeerIdentityProof {
         let payload: [UInt8]
         do { payload = try state.readMessage(message) } catch { throw .handshake(error) }
-        let proof = try PeerProof(parsing: payload)
+        let proof = try PeerIdentityProof(parsing: payload)
         offeredStatements = proof.statements
         return proof
     }
 
-    private func write(
+    private func writeHandshakeMessage(
         _ payload: [UInt8], _ state: inout HandshakeState
     ) throws(SessionError) -> [UInt8] {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
     /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host of this domain.
-    private mutating func verify(
-        _ proof: PeerProof, _ state: HandshakeState, at now: Now
+    private mutating func verifyPeerIdentity(
+        _ proof: PeerIdentityProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let verified: VerifiedIdentity
         do {
-            verified = try proof.verified(
+            verified = try proof.verifiedIdentity(
                 by: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
             peerClock = proof.time.map { (verified.certificate, $0) }
         } catch {
             if let time = proof.time,
-                let then = try? proof.verified(
+                let then = try? proof.verifiedIdentity(
                     by: credential.bundle, staticKey: staticKey, expected: nil, at: time)
             {
                 peerClock = (then.certificate, time)
@@ -331,7 +340,7 @@ extension NodeSession {
         return verified
     }
 
-    private mutating func establish(
+    private mutating func completeHandshake(
         _ state: HandshakeState, _ verified: VerifiedIdentity, at now: Now
     ) {
         transport = state.split()
@@ -347,11 +356,11 @@ extension NodeSession {
         end = now.monotonic + .milliseconds(UInt64(life))
     }
 
-    private static func tagKey(_ credential: Credential) -> [UInt8] {
+    private static func handshakeTagKey(_ credential: Credential) -> [UInt8] {
         FirstFlight.tagKey(discoveryKey: credential.discoveryKey.bytes)
     }
 
-    private static func topic(_ credential: Credential) -> TopicID {
+    private static func nodesTopicID(_ credential: Credential) -> TopicID {
         TopicID(name: "nodes", key: credential.discoveryKey)
     }
 }

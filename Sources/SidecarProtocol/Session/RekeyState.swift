@@ -31,6 +31,6 @@ enum RekeyState {
     }
 }
 
-func precedes(_ one: X25519PublicKey, _ other: X25519PublicKey) -> Bool {
+func isKeyOrdered(_ one: X25519PublicKey, before other: X25519PublicKey) -> Bool {
     one.bytes.lexicographicallyPrecedes(other.bytes)
 }

@@ -49,7 +49,7 @@ struct SessionTimers {
 
     mutating func recordActivity(at now: MonotonicTime) { lastHeard = now }
 
-    mutating func nextPing(at now: MonotonicTime) -> UInt64 {
+    mutating func registerOutgoingPing(at now: MonotonicTime) -> UInt64 {
         pingDue = now + Limits.pingDuration
         (hasSentHead, sparedPings) = (false, 0)
         pingCount &+= 1
@@ -76,7 +76,7 @@ struct SessionTimers {
 
     /// Records the answer to a ping, and returns whether to measure again immediately. The first ping is always repeated, because
     /// it also waited for the peer's handshake processing.
-    mutating func recordPong(_ number: UInt64, at now: MonotonicTime) -> Bool {
+    mutating func recordPongAndCheckRepeat(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
         let duration = now - ping.at
@@ -125,7 +125,7 @@ extension Session {
             throw .silence
         }
         if let due = clocks.pingDue, due <= time, !(streams.isEmpty && clocks.skipPingIfRedundant(at: time)) {
-            appendPing(at: time)
+            queuePing(at: time)
         }
         if let due = clocks.rekeyDue, due <= time { beginRekey(at: time) }
         if hasReachedKeyLimit { beginRekey(at: time) }
@@ -142,12 +142,12 @@ extension Session {
         for _ in 0..<(isLarge ? 4_096 / (FrameHeader.byteCount + filler.count) : 0) {
             pending.append(.ping, StreamID(number: 0), filler)
         }
-        return appendPing(at: now)
+        return queuePing(at: now)
     }
 
     @discardableResult
-    func appendPing(at now: MonotonicTime) -> UInt64 {
-        let number = clocks.nextPing(at: now)
+    func queuePing(at now: MonotonicTime) -> UInt64 {
+        let number = clocks.registerOutgoingPing(at: now)
         withUnsafeBytes(of: number.bigEndian) { pending.append(.ping, StreamID(number: 0), $0) }
         return number
     }
@@ -163,7 +163,7 @@ extension Session {
     ) throws(SessionError) -> SessionEvent {
         guard body.count >= 8 else { throw .malformedFrame(type: FrameType.pong.rawValue) }
         let number = body.bigEndian(at: 0, as: UInt64.self)
-        if clocks.recordPong(number, at: now) { appendPing(at: now) }
+        if clocks.recordPongAndCheckRepeat(number, at: now) { queuePing(at: now) }
         return .answered(ping: number)
     }
 }

@@ -9,7 +9,7 @@ extension Session {
     /// Returns the total length of the first flight, handshake message or record that begins with `start`, or nil if too few
     /// bytes have arrived to tell.
     package func nextMessageByteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
-        if case .awaitingFirstFlight = phase { return try FirstFlight.byteCount(start) }
+        if case .awaitingFirstFlight = phase { return try FirstFlight.totalByteCount(startingWith: start) }
         guard start.count >= 2 else { return nil }
         let length = Int(start.bigEndian(at: 0, as: UInt16.self))
         let maximum =
@@ -32,7 +32,7 @@ extension Session {
             switch phase {
             case .established:
                 clocks.recordActivity(at: now.monotonic)
-                do throws(SessionError) { return try openRecord(unit, into: out) } catch {
+                do throws(SessionError) { return try decryptRecord(unit, into: out) } catch {
                     queueGoodbye(error)
                     throw error
                 }
@@ -43,11 +43,12 @@ extension Session {
                     ephemeral: makeEphemeral, at: now.wall, output: &rawOutput)
                 phase = .awaitingMessage3(handshake)
             case .awaitingMessage2(var handshake):
-                let result = try handshake.receive(
+                let result = try handshake.completeHandshake(
                     Array(unit.dropFirst(2)), hybrid, at: now.wall, output: &rawOutput)
-                establish(result, at: now)
+                completeInitialHandshake(result, at: now)
             case .awaitingMessage3(var handshake):
-                establish(try handshake.receive(Array(unit.dropFirst(2)), at: now.wall), at: now)
+                completeInitialHandshake(
+                    try handshake.completeHandshake(Array(unit.dropFirst(2)), at: now.wall), at: now)
             case .failed: return 0
             }
             return 0
@@ -69,7 +70,7 @@ extension Session {
                 let header = try FrameHeader(reading: plaintext, at: cursor)
                 let start = cursor + FrameHeader.byteCount
                 cursor = start + header.count
-                if let event = try read(header, plaintext, start..<cursor, at: now) { return event }
+                if let event = try handleFrame(header, plaintext, start..<cursor, at: now) { return event }
                 if !events.isEmpty { return events.removeFirst() }
             }
         } catch {
@@ -80,7 +81,7 @@ extension Session {
         return nil
     }
 
-    private func openRecord(
+    private func decryptRecord(
         _ unit: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> Int {
         if let next = nextReceive {
@@ -96,7 +97,7 @@ extension Session {
 
     // MARK: Frames
 
-    private func read(
+    private func handleFrame(
         _ header: FrameHeader, _ plaintext: UnsafeRawBufferPointer, _ range: Range<Int>, at now: Now
     ) throws(SessionError) -> SessionEvent? {
         guard let type = FrameType(rawValue: header.type) else {
@@ -107,27 +108,29 @@ extension Session {
         switch type {
         case .data: return try readData(header.stream, body, range, at: now.monotonic)
         case .datagram: return try readDatagram(header.stream, body, range, at: now.monotonic)
-        case .end: return try readEnd(header.stream)
-        case .credit: return try readCredit(header.stream, body)
+        case .end: return try readEndOfStreamFrame(header.stream)
+        case .credit: return try readCreditFrame(header.stream, body)
         case .ping: try readPing(body)
         case .pong: return try readPong(body, at: now.monotonic)
-        case .rekey1: try readRekey1(body, at: now.monotonic)
-        case .rekey2: try readRekey2(body, at: now)
-        case .rekey3: try readRekey3(body, isLast: range.upperBound == plaintext.count, at: now)
-        case .rekeyed: try readRekeyed(isLast: range.upperBound == plaintext.count, at: now)
-        case .open where FlowOpen.asksForUnknownProtocol(body):
+        case .rekey1: try handleRekeyMessage1(body, at: now.monotonic)
+        case .rekey2: try handleRekeyMessage2(body, at: now)
+        case .rekey3:
+            try handleRekeyMessage3(body, isLastInRecord: range.upperBound == plaintext.count, at: now)
+        case .rekeyed:
+            try handleRekeyAcknowledgement(isLastInRecord: range.upperBound == plaintext.count, at: now)
+        case .open where FlowOpenRequest.asksForUnknownProtocol(body):
             // Refuse only this stream, and keep the session open.
             try registerRemoteStream(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
         case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .instance, .port, .socket,
             .account, .finishesStreams, .goodbye, .state:
             guard let frame = try ControlFrame.decode(type, header.stream, body) else { return nil }
-            return try readControl(frame)
+            return try handleControlFrame(frame)
         }
         return nil
     }
 
-    private func readControl(_ frame: ControlFrame) throws(SessionError) -> SessionEvent? {
+    private func handleControlFrame(_ frame: ControlFrame) throws(SessionError) -> SessionEvent? {
         switch frame {
         case .open(let id, let open):
             try registerRemoteStream(id)
@@ -138,14 +141,15 @@ extension Session {
             streams[id.number] = SessionStream(
                 id: id, isDatagram: open.port.protocol == .udp, permit: nil)
             return .control(frame)
-        case .port(let id, _): return try stream(id) == nil ? nil : .control(frame)
-        case .accepted(let id), .account(let id, _): return try stream(id) == nil ? nil : .control(frame)
+        case .port(let id, _): return try streamIfOpen(id) == nil ? nil : .control(frame)
+        case .accepted(let id), .account(let id, _):
+            return try streamIfOpen(id) == nil ? nil : .control(frame)
         // Report the frame even if its stream has closed, because its descriptor has arrived regardless.
         case .socket(let id):
-            _ = try stream(id)
+            _ = try streamIfOpen(id)
             return .control(frame)
         case .reset(let id, _):
-            guard let stream = try stream(id) else { return nil }
+            guard let stream = try streamIfOpen(id) else { return nil }
             remove(stream)
             return .control(frame)
         case .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .instance, .finishesStreams,
@@ -164,7 +168,7 @@ extension Session {
 
     /// Returns the stream, or nil if it has already closed. Frames for a closed stream aren't an error, because they may have
     /// been in flight. Throws if the stream was never opened.
-    private func stream(_ id: StreamID) throws(SessionError) -> SessionStream? {
+    private func streamIfOpen(_ id: StreamID) throws(SessionError) -> SessionStream? {
         if let stream = streams[id.number] { return stream }
         let hasBeen = isLocallyInitiated(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream
         guard hasBeen, id.number > 0 else { throw .unexpectedStream(id) }
@@ -174,22 +178,24 @@ extension Session {
     private func readData(
         _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
-        guard let stream = try stream(id) else { return nil }
+        guard let stream = try streamIfOpen(id) else { return nil }
         guard !stream.hasReceivedEnd, !stream.isDatagram else { throw .unexpectedStream(id) }
-        guard stream.window.receive(body.count, at: now) else { throw .creditExceeded(id) }
+        guard stream.window.deductCredit(body.count, at: now) else { throw .creditExceeded(id) }
         guard !body.isEmpty else { return nil }
         arrivals.recordArrival(id, at: now)
         guard let permit = stream.permit else {
             return bufferUntilAttached(stream, body.count) { $0.bytes += body }
         }
-        guard permit.admitReceived(body.count) else { return resetAndReport(stream, .policy) }
+        guard permit.authorizeAndCountReceived(body.count) else {
+            return resetStreamAndMakeEvent(stream, .policy)
+        }
         return .data(id, range)
     }
 
     private func readDatagram(
         _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
-        guard let stream = try stream(id) else { return nil }
+        guard let stream = try streamIfOpen(id) else { return nil }
         arrivals.recordArrival(id, at: now)
         guard stream.isDatagram, body.count <= Limits.datagramBytesMaximum else {
             throw .unexpectedStream(id)
@@ -202,12 +208,14 @@ extension Session {
             }
             return bufferUntilAttached(stream, body.count) { $0.datagrams.append(Array(body)) }
         }
-        guard permit.admitReceived(body.count) else { return resetAndReport(stream, .policy) }
+        guard permit.authorizeAndCountReceived(body.count) else {
+            return resetStreamAndMakeEvent(stream, .policy)
+        }
         return .datagram(id, range)
     }
 
-    private func readEnd(_ id: StreamID) throws(SessionError) -> SessionEvent? {
-        guard let stream = try stream(id) else { return nil }
+    private func readEndOfStreamFrame(_ id: StreamID) throws(SessionError) -> SessionEvent? {
+        guard let stream = try streamIfOpen(id) else { return nil }
         guard !stream.hasReceivedEnd else { throw .unexpectedStream(id) }
         stream.hasReceivedEnd = true
         guard stream.permit != nil else { return bufferUntilAttached(stream, 0) { $0.hasEnded = true } }
@@ -215,11 +223,11 @@ extension Session {
         return .end(id)
     }
 
-    private func readCredit(
+    private func readCreditFrame(
         _ id: StreamID, _ body: UnsafeRawBufferPointer
     ) throws(SessionError) -> SessionEvent? {
         guard body.count >= 4 else { throw .malformedFrame(type: FrameType.credit.rawValue) }
-        guard let stream = try stream(id) else { return nil }
+        guard let stream = try streamIfOpen(id) else { return nil }
         stream.sendCredit += Int(body.bigEndian(at: 0, as: UInt32.self))
         guard stream.sendCredit <= Int(UInt32.max) else {
             throw .malformedFrame(type: FrameType.credit.rawValue)
@@ -230,21 +238,21 @@ extension Session {
     /// Buffers data for a stream that isn't attached yet. The receive window limits each stream, and the stream is reset if the
     /// session's total is exceeded.
     private func bufferUntilAttached(
-        _ stream: SessionStream, _ count: Int, _ change: (inout HeldPayload) -> Void
+        _ stream: SessionStream, _ count: Int, _ change: (inout PreAuthorizationPayload) -> Void
     ) -> SessionEvent? {
         guard heldByteCount + count <= Limits.sessionHeldBytesMaximum else {
-            return resetAndReport(stream, .limit)
+            return resetStreamAndMakeEvent(stream, .limit)
         }
         heldByteCount += count
-        var held = stream.held ?? HeldPayload()
+        var held = stream.held ?? PreAuthorizationPayload()
         stream.held = nil
         change(&held)
         stream.held = held
         return nil
     }
 
-    private func resetAndReport(_ stream: SessionStream, _ reason: CloseReason) -> SessionEvent {
-        reset(stream.id, reason)
+    private func resetStreamAndMakeEvent(_ stream: SessionStream, _ reason: CloseReason) -> SessionEvent {
+        resetStream(stream.id, reason)
         return .cut(stream.id, reason)
     }
 }

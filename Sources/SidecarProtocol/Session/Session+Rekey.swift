@@ -3,7 +3,7 @@ import Primitives
 
 extension Session {
     /// Adopts a new certificate and key, and presents them to the peer in a new handshake.
-    package func renew(_ credential: Credential, at now: Now) {
+    package func renewCredential(_ credential: Credential, at now: Now) {
         self.credential = credential
         beginRekey(at: now.monotonic)
     }
@@ -23,7 +23,7 @@ extension Session {
         pending.append(.rekey1, StreamID(number: 0), message)
     }
 
-    func establish(_ result: HandshakeResult, at now: Now) {
+    func completeInitialHandshake(_ result: HandshakeResult, at now: Now) {
         phase = .established
         transport = result.transport
         own = result.own
@@ -35,7 +35,7 @@ extension Session {
         self.peer = peer
         counters.handshakes &+= 1
         clocks.recordEstablished(at: now.monotonic)
-        appendPing(at: now.monotonic)
+        queuePing(at: now.monotonic)
         events.append(.established(peer))
         rekeyIfCredentialChanged(at: now.monotonic)
     }
@@ -49,7 +49,7 @@ extension Session {
 
     // MARK: Frames
 
-    func readRekey1(
+    func handleRekeyMessage1(
         _ body: UnsafeRawBufferPointer, at now: MonotonicTime
     ) throws(SessionError) {
         guard let own, let peer, let transport else { throw .unexpectedRekey }
@@ -57,7 +57,7 @@ extension Session {
         case .idle: break
         case .sentFirst:
             // Both sides started a rekey. The one with the lower static key continues, and the peer applies the same rule.
-            if precedes(own.staticKey.publicKey, peer.staticKey) { return }
+            if isKeyOrdered(own.staticKey.publicKey, before: peer.staticKey) { return }
         case .sentSecond, .sentThird: throw .unexpectedRekey
         }
         var state = HandshakeState(
@@ -67,32 +67,32 @@ extension Session {
             s: own.staticKey, e: makeEphemeral(), rs: nil)
         do {
             _ = try state.readMessage(Array(body))
-            var proof = PeerProof(own, versions: versions, ciphers: ciphers)
-            let offered = hybrid.offer(in: &proof)
+            var proof = PeerIdentityProof(own, versions: versions, ciphers: ciphers)
+            let offered = hybrid.offerEncapsulationKey(in: &proof)
             pending.append(.rekey2, StreamID(number: 0), try state.writeMessage(payload: proof.encoded))
             rekey = .sentSecond(state, offered)
         } catch { throw .handshake(error) }
         clocks.recordRekeyStart(at: now)
     }
 
-    func readRekey2(_ body: UnsafeRawBufferPointer, at now: Now) throws(SessionError) {
+    func handleRekeyMessage2(_ body: UnsafeRawBufferPointer, at now: Now) throws(SessionError) {
         guard case .sentFirst(var state, let credential) = rekey, let peer else {
             throw .unexpectedRekey
         }
         rekey = .idle
         let payload: [UInt8]
         do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
-        let proof = try PeerProof(parsing: payload)
+        let proof = try PeerIdentityProof(parsing: payload)
         // Verify against the newest trust bundle, which may have arrived since the first message.
         let bundle = self.credential.bundle
-        let verified = try proof.verified(
+        let verified = try proof.verifiedIdentity(
             by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
-        var own = PeerProof(credential, versions: versions, ciphers: ciphers)
-        let secret = try hybrid.encapsulate(proof, in: &own)
+        var own = PeerIdentityProof(credential, versions: versions, ciphers: ciphers)
+        let secret = try hybrid.encapsulateSecret(proof, in: &own)
         let message: [UInt8]
         do { message = try state.writeMessage(payload: own.encoded) } catch { throw .handshake(error) }
         pending.append(.rekey3, StreamID(number: 0), message)
-        pending.markKeyBoundary()
+        pending.markLastRecordOfCurrentKey()
         let result = HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers), mixing: secret, peer: verified,
             bundle: bundle.sequence, own: credential)
@@ -100,8 +100,8 @@ extension Session {
         rekey = .sentThird(result)
     }
 
-    func readRekey3(
-        _ body: UnsafeRawBufferPointer, isLast: Bool, at now: Now
+    func handleRekeyMessage3(
+        _ body: UnsafeRawBufferPointer, isLastInRecord isLast: Bool, at now: Now
     ) throws(SessionError) {
         guard case .sentSecond(var state, let offered) = rekey, isLast, let peer, let own else {
             throw .unexpectedRekey
@@ -110,21 +110,21 @@ extension Session {
         let payload: [UInt8]
         do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
-        let proof = try PeerProof(parsing: payload)
-        let verified = try proof.verified(
+        let proof = try PeerIdentityProof(parsing: payload)
+        let verified = try proof.verifiedIdentity(
             by: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
             at: now.wall)
         let result = HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
-            mixing: try HybridAgreement.decapsulateSecret(in: proof, for: offered), peer: verified,
+            mixing: try HybridKeyAgreement.decapsulateSecret(in: proof, for: offered), peer: verified,
             bundle: credential.bundle.sequence, own: own)
         pending.append(.rekeyed)
-        pending.markKeyBoundary()
+        pending.markLastRecordOfCurrentKey()
         nextSend = result.transport.send
         completeRekey(result, at: now)
     }
 
-    func readRekeyed(isLast: Bool, at now: Now) throws(SessionError) {
+    func handleRekeyAcknowledgement(isLastInRecord isLast: Bool, at now: Now) throws(SessionError) {
         guard case .sentThird(let result) = rekey, isLast else { throw .unexpectedRekey }
         rekey = .idle
         completeRekey(result, at: now)

@@ -28,10 +28,10 @@ extension Session {
         guard isEstablished, let stream = streams[id.number], !stream.hasSentEnd, let permit = stream.permit
         else { return .gone }
         let count = min(payload.count, stream.sendCredit)
-        guard permit.admitSent(count) else { return resetUnpermittedStream(stream) }
+        guard permit.authorizeAndCountSent(count) else { return resetUnpermittedStream(stream) }
         guard count > 0 else { return .sent(taken: 0, written: 0) }
         stream.sendCredit -= count
-        let written = try seal(.data, id, payload.slice(0..<count), into: out)
+        let written = try encryptOrQueueFrame(.data, id, payload.slice(0..<count), into: out)
         return .sent(taken: count, written: written)
     }
 
@@ -44,17 +44,18 @@ extension Session {
         guard isEstablished, payload.count <= Limits.datagramBytesMaximum,
             let stream = streams[id.number], stream.isDatagram, let permit = stream.permit
         else { return .gone }
-        guard permit.admitSent(payload.count) else { return resetUnpermittedStream(stream) }
-        return .sent(taken: payload.count, written: try seal(.datagram, id, payload, into: out))
+        guard permit.authorizeAndCountSent(payload.count) else { return resetUnpermittedStream(stream) }
+        return .sent(
+            taken: payload.count, written: try encryptOrQueueFrame(.datagram, id, payload, into: out))
     }
 
     /// Returns the number of bytes that the stream's flow-control window still allows it to send.
-    package func sendCredit(on id: StreamID) -> Int { streams[id.number]?.sendCredit ?? 0 }
+    package func availableSendCredit(on id: StreamID) -> Int { streams[id.number]?.sendCredit ?? 0 }
 
     /// Queues a control frame. Streams are opened with `open` and half-closed with `finish` instead.
     package func send(_ frame: ControlFrame) {
         switch frame {
-        case .reset(let stream, let reason): reset(stream, reason)
+        case .reset(let stream, let reason): resetStream(stream, reason)
         case .accepted(let stream):
             guard streams[stream.number] != nil else { return }
             frame.encode(into: &pending)
@@ -90,7 +91,7 @@ extension Session {
         var start = 0
         for record in frames.records {
             written += try frames.bytes.withBytes { (bytes) throws(SessionError) in
-                try sealRecord(
+                try encryptRecord(
                     header: .empty, payload: bytes.slice(start..<record.end),
                     into: UnsafeMutableRawBufferPointer(rebasing: out[written...]))
             }
@@ -115,17 +116,17 @@ extension Session {
         ControlFrame.goodbye(error.closeReason).encode(into: &frames)
         var record = [UInt8](repeating: 0, count: frames.sealedByteCount)
         let written = record.withUnsafeMutableBytes { out in
-            frames.bytes.withBytes { try? sealRecord(header: .empty, payload: $0, into: out) }
+            frames.bytes.withBytes { try? encryptRecord(header: .empty, payload: $0, into: out) }
         }
         if written != nil { rawOutput += record }
     }
 
     private func resetUnpermittedStream(_ stream: SessionStream) -> SendOutcome {
-        reset(stream.id, .policy)
+        resetStream(stream.id, .policy)
         return .notPermitted
     }
 
-    private func seal(
+    private func encryptOrQueueFrame(
         _ type: FrameType, _ id: StreamID, _ payload: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> Int {
@@ -141,7 +142,7 @@ extension Session {
             let part = payload.slice(start..<min(start + length, payload.count))
             written += try FrameHeader(type, id, count: part.count).withBytes {
                 (header) throws(SessionError) in
-                try sealRecord(
+                try encryptRecord(
                     header: header, payload: part,
                     into: UnsafeMutableRawBufferPointer(rebasing: out[written...]))
             }
@@ -150,7 +151,7 @@ extension Session {
     }
 
     /// Encrypts one record into `out` as length, ciphertext and tag, and returns the number of bytes written.
-    private func sealRecord(
+    private func encryptRecord(
         header: UnsafeRawBufferPointer, payload: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> Int {

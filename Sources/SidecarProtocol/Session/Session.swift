@@ -42,7 +42,7 @@ package final class Session {
     let versions: ClosedRange<UInt8>
     /// The ciphers that records may use beside ChaChaPoly.
     let ciphers: RecordCiphers
-    let hybrid: HybridAgreement
+    let hybrid: HybridKeyAgreement
     /// Generates a fresh ephemeral key pair for each handshake.
     let makeEphemeral: () -> X25519KeyPair
     /// This side's credential for the next handshake.
@@ -68,7 +68,7 @@ package final class Session {
     var lastRemoteStream: UInt32 = 0
     var heldByteCount = 0
     var windowGrowth = 0
-    var arrivals = StreamArrivals()
+    var arrivals = StreamActivityTracker()
 
     /// Encoded bytes, such as handshake messages, that are sent without further encryption.
     var rawOutput: [UInt8] = []
@@ -81,8 +81,8 @@ package final class Session {
     /// Creates the dialling side of a session. The first handshake message is immediately ready to be flushed.
     package init(
         dialling target: DialTarget, credential: Credential,
-        versions: ClosedRange<UInt8> = Preamble.versions, ciphers: RecordCiphers = [],
-        hybrid: HybridAgreement = .off, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        versions: ClosedRange<UInt8> = HandshakePreamble.versions, ciphers: RecordCiphers = [],
+        hybrid: HybridKeyAgreement = .off, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
         let handshake = try InitiatorHandshake(
             target: target, credential: credential, versions: versions, ciphers: ciphers,
@@ -101,8 +101,8 @@ package final class Session {
 
     /// Creates the accepting side of a session.
     package init(
-        accepting credentials: CredentialSource, versions: ClosedRange<UInt8> = Preamble.versions,
-        ciphers: RecordCiphers = [], hybrid: HybridAgreement = .off,
+        accepting credentials: CredentialSource, versions: ClosedRange<UInt8> = HandshakePreamble.versions,
+        ciphers: RecordCiphers = [], hybrid: HybridKeyAgreement = .off,
         makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
         phase = .awaitingFirstFlight(credentials)
@@ -131,7 +131,7 @@ package final class Session {
     package var streamCount: Int { streams.count }
 
     /// Returns whether the stream carries datagrams, or nil if it doesn't exist or has closed.
-    package func isDatagram(_ id: StreamID) -> Bool? { streams[id.number]?.isDatagram }
+    package func isDatagramStream(_ id: StreamID) -> Bool? { streams[id.number]?.isDatagram }
 
     /// The most recently measured round-trip time, or nil before the first measurement.
     package var roundTrip: MonotonicTime.Duration? { clocks.roundTrip }
@@ -140,7 +140,7 @@ package final class Session {
 
     /// Opens a stream, on which data may be sent immediately. Returns nil if the session isn't established, or has run out of
     /// streams or stream IDs.
-    package func open(_ open: FlowOpen, permit: FlowPermit) -> StreamID? {
+    package func openStream(_ open: FlowOpenRequest, permit: FlowPermit) -> StreamID? {
         guard isEstablished, streams.count < Limits.sessionStreamsMaximum, nextLocalStream < .max - 1
         else { return nil }
         let id = StreamID(number: nextLocalStream)
@@ -153,12 +153,12 @@ package final class Session {
 
     /// Gives an inbound stream its permit (authorization), and returns the data buffered so far. Returns nil if the stream has
     /// closed or already has a permit. If the permit is no longer valid, resets the stream and returns nil.
-    package func attach(_ id: StreamID, permit: FlowPermit) -> HeldPayload? {
+    package func attachPermit(to id: StreamID, permit: FlowPermit) -> PreAuthorizationPayload? {
         guard let stream = streams[id.number], stream.permit == nil else { return nil }
-        let held = stream.held ?? HeldPayload()
+        let held = stream.held ?? PreAuthorizationPayload()
         discardHeldPayload(stream)
-        guard permit.admitReceived(held.byteCount) else {
-            reset(id, .policy)
+        guard permit.authorizeAndCountReceived(held.byteCount) else {
+            resetStream(id, .policy)
             return nil
         }
         stream.permit = permit
@@ -167,7 +167,7 @@ package final class Session {
     }
 
     /// Closes the stream's sending direction, after all data sent so far.
-    package func finish(_ id: StreamID) {
+    package func finishStream(_ id: StreamID) {
         guard let stream = streams[id.number], !stream.hasSentEnd else { return }
         stream.hasSentEnd = true
         pending.append(.end, id)
@@ -175,17 +175,17 @@ package final class Session {
     }
 
     /// Closes the stream immediately, and sends the peer the reason. Does nothing if the stream is already closed.
-    package func reset(_ id: StreamID, _ reason: CloseReason) {
+    package func resetStream(_ id: StreamID, _ reason: CloseReason) {
         guard let stream = streams[id.number] else { return }
         remove(stream)
         ControlFrame.reset(id, reason).encode(into: &pending)
     }
 
     /// Records that the workload has consumed `count` of the stream's bytes, and returns flow-control credit to the peer when due.
-    package func recordConsumed(_ count: Int, on id: StreamID, at now: MonotonicTime) {
+    package func recordConsumedBytes(_ count: Int, on id: StreamID, at now: MonotonicTime) {
         guard let stream = streams[id.number], !stream.isDatagram, !stream.hasReceivedEnd else { return }
         let growth = stream.window.growth
-        let grant = stream.window.consume(
+        let grant = stream.window.consumeAndGrantCredit(
             count, at: now, roundTrip: clocks.shortestRoundTrip,
             growthRoom: Limits.sessionWindowGrowthBytesMaximum - windowGrowth,
             isAlone: arrivals.isOnlyActiveStream(id, at: now))
@@ -197,7 +197,7 @@ package final class Session {
     }
 
     /// Returns the number of the stream's received bytes that the workload hasn't consumed yet.
-    package func waitingByteCount(on id: StreamID) -> Int {
+    package func unconsumedByteCount(on id: StreamID) -> Int {
         streams[id.number]?.window.waitingByteCount ?? 0
     }
 

@@ -11,7 +11,7 @@
 // the responder sends nothing at all to a peer that can't compute the tag.
 //
 // The handshake itself uses ChaChaPoly. Records use AES-GCM if both proofs list it; an intermediary can't alter a proof, and the
-// record keys depend on both. The proofs also carry ML-KEM (`HybridAgreement`).
+// record keys depend on both. The proofs also carry ML-KEM (`HybridKeyAgreement`).
 
 import Identity
 import Primitives
@@ -62,7 +62,7 @@ struct InitiatorHandshake {
         guard let chosen = highestCommonVersion(versions, target.versions) else {
             throw .noCommonVersion(peer: target.versions)
         }
-        let preamble = Preamble(
+        let preamble = HandshakePreamble(
             pattern: .xk, offered: versions, chosen: chosen, domain: credential.bundle.id,
             topic: target.topic)
         self.target = target
@@ -81,19 +81,19 @@ struct InitiatorHandshake {
     }
 
     /// Reads message 2 and writes message 3.
-    mutating func receive(
-        _ message: [UInt8], _ hybrid: HybridAgreement, at now: WallTime, output: inout [UInt8]
+    mutating func completeHandshake(
+        _ message: [UInt8], _ hybrid: HybridKeyAgreement, at now: WallTime, output: inout [UInt8]
     ) throws(SessionError) -> HandshakeResult {
-        let proof = try PeerProof(parsing: try readMessage(message))
+        let proof = try PeerIdentityProof(parsing: try readMessage(message))
         guard highestCommonVersion(offered, proof.versions) == chosen else {
             throw .version(chosen: chosen, peer: proof.versions)
         }
-        let peer = try proof.verified(
+        let peer = try proof.verifiedIdentity(
             by: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
             at: now)
-        var own = PeerProof(credential, versions: offered, ciphers: ciphers)
-        let secret = try hybrid.encapsulate(proof, in: &own)
-        appendMessage(try writeMessage(own.encoded), to: &output)
+        var own = PeerIdentityProof(credential, versions: offered, ciphers: ciphers)
+        let secret = try hybrid.encapsulateSecret(proof, in: &own)
+        appendLengthPrefixed(try writeMessage(own.encoded), to: &output)
         return HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers), mixing: secret, peer: peer,
             bundle: credential.bundle.sequence, own: credential)
@@ -120,7 +120,7 @@ struct ResponderHandshake {
     /// Reads the first flight and writes message 2.
     init(
         _ flight: FirstFlight, credentials: CredentialSource, versions: ClosedRange<UInt8>,
-        ciphers: RecordCiphers, hybrid: HybridAgreement, ephemeral: () -> X25519KeyPair, at now: WallTime,
+        ciphers: RecordCiphers, hybrid: HybridKeyAgreement, ephemeral: () -> X25519KeyPair, at now: WallTime,
         output: inout [UInt8]
     ) throws(SessionError) {
         guard flight.preamble.pattern == .xk else { throw .malformedPreamble }
@@ -132,7 +132,7 @@ struct ResponderHandshake {
         guard highestCommonVersion(preamble.offered, versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
-        guard credentials.recordIfNew(flight) else { throw .repeatedFirstFlight }
+        guard credentials.recordHandshakeUnlessReplayed(flight) else { throw .repeatedFirstFlight }
         self.credential = credential
         self.ciphers = ciphers
         bundle = credentials.current.bundle
@@ -141,24 +141,24 @@ struct ResponderHandshake {
             e: ephemeral(), rs: nil)
         do {
             _ = try state.readMessage(flight.message)
-            var own = PeerProof(credential, versions: versions, ciphers: ciphers)
-            offered = hybrid.offer(in: &own)
-            appendMessage(try state.writeMessage(payload: own.encoded), to: &output)
+            var own = PeerIdentityProof(credential, versions: versions, ciphers: ciphers)
+            offered = hybrid.offerEncapsulationKey(in: &own)
+            appendLengthPrefixed(try state.writeMessage(payload: own.encoded), to: &output)
         } catch { throw .handshake(error) }
     }
 
     /// Reads the initiator's final handshake message, verifies its identity, and returns the session's keys.
-    mutating func receive(
+    mutating func completeHandshake(
         _ message: [UInt8], at now: WallTime
     ) throws(SessionError) -> HandshakeResult {
         let payload: [UInt8]
         do { payload = try state.readMessage(message) } catch { throw .handshake(error) }
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
-        let proof = try PeerProof(parsing: payload)
-        let peer = try proof.verified(by: bundle, staticKey: staticKey, expected: nil, at: now)
+        let proof = try PeerIdentityProof(parsing: payload)
+        let peer = try proof.verifiedIdentity(by: bundle, staticKey: staticKey, expected: nil, at: now)
         return HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
-            mixing: try HybridAgreement.decapsulateSecret(in: proof, for: offered), peer: peer,
+            mixing: try HybridKeyAgreement.decapsulateSecret(in: proof, for: offered), peer: peer,
             bundle: bundle.sequence, own: credential)
     }
 }
@@ -168,7 +168,7 @@ func highestCommonVersion(_ one: ClosedRange<UInt8>, _ other: ClosedRange<UInt8>
 }
 
 /// Appends a message with its length prefix.
-private func appendMessage(_ message: [UInt8], to output: inout [UInt8]) {
+private func appendLengthPrefixed(_ message: [UInt8], to output: inout [UInt8]) {
     output.appendBigEndian(UInt16(truncatingIfNeeded: message.count))
     output += message
 }

@@ -14,7 +14,7 @@ final class SessionStream {
     var hasSentEnd = false
     var hasReceivedEnd = false
     /// Payload that arrived before the flow was authorized.
-    var held: HeldPayload?
+    var held: PreAuthorizationPayload?
 
     init(id: StreamID, isDatagram: Bool, permit: FlowPermit?) {
         self.id = id
@@ -26,7 +26,7 @@ final class SessionStream {
 }
 
 /// The data of a stream that the peer has opened and that isn't authorized yet. It is buffered until then.
-package struct HeldPayload {
+package struct PreAuthorizationPayload {
     package var bytes: [UInt8] = []
     package var datagrams: [[UInt8]] = []
     package var hasEnded = false
@@ -54,7 +54,7 @@ struct ReceiveWindow {
     private static let schedulingDelay = MonotonicTime.Duration.milliseconds(2)
 
     /// Returns the maximum window while other streams are active: two round trips' worth of data at one gigabyte per second.
-    private static func maximumWhenShared(for roundTrip: MonotonicTime.Duration) -> Int {
+    private static func maximumSharedWindowBytes(roundTrip: MonotonicTime.Duration) -> Int {
         let bytes = 2 * min(Int(clamping: roundTrip.nanoseconds), Limits.streamWindowMaximumBytes / 2)
         return max(bytes, Limits.streamWindowInitialBytes)
     }
@@ -75,7 +75,7 @@ struct ReceiveWindow {
     var growth: Int { byteCount - Limits.streamWindowInitialBytes }
 
     /// Deducts received bytes from the peer's credit. Returns false if the peer has exceeded it.
-    mutating func receive(_ count: Int, at now: MonotonicTime) -> Bool {
+    mutating func deductCredit(_ count: Int, at now: MonotonicTime) -> Bool {
         guard count <= credit else { return false }
         if epochStart.nanoseconds == 0 { epochStart = now }
         credit -= count
@@ -89,7 +89,7 @@ struct ReceiveWindow {
     ///   - growthRoom: the number of bytes by which the session's windows may still grow.
     ///   - isAlone: whether no other stream of the session is receiving.
     /// - Returns: the credit to grant the peer now, or 0 if none is due.
-    mutating func consume(
+    mutating func consumeAndGrantCredit(
         _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Duration?, growthRoom: Int,
         isAlone: Bool = false
     ) -> Int {
@@ -100,7 +100,7 @@ struct ReceiveWindow {
         taken = 0
         let former = byteCount
         let maximum =
-            isAlone ? Limits.streamWindowMaximumBytes : roundTrip.map(Self.maximumWhenShared) ?? former
+            isAlone ? Limits.streamWindowMaximumBytes : roundTrip.map(Self.maximumSharedWindowBytes) ?? former
         if byteCount > maximum { byteCount = max(maximum, byteCount - grant) }
         if takenInEpoch >= byteCount {
             let added = max(0, min(byteCount, maximum - byteCount))
@@ -120,7 +120,7 @@ struct ReceiveWindow {
 }
 
 /// Tracks which stream last received data, to tell whether that stream has been the session's only active one for 100 ms.
-struct StreamArrivals {
+struct StreamActivityTracker {
     private static let quiet = MonotonicTime.Duration.milliseconds(100)
 
     private var last: StreamID?
@@ -134,6 +134,6 @@ struct StreamArrivals {
     }
 
     func isOnlyActiveStream(_ id: StreamID, at now: MonotonicTime) -> Bool {
-        id == last && now - since >= StreamArrivals.quiet
+        id == last && now - since >= StreamActivityTracker.quiet
     }
 }

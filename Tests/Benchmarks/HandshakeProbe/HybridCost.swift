@@ -17,10 +17,10 @@ enum HybridCost {
         let client = domain.credential("client")
         let source = CredentialSource(web)
         let target = domain.target(web)
-        let hybrid = HybridAgreement(
+        let hybrid = HybridKeyAgreement(
             library: { kem },
             makeSeed: { count in SecretBytes(count: count) { _ = getentropy($0.baseAddress, count) } })
-        var gate = FirstFlightGate(source.firstFlightKeys)
+        var gate = FirstHandshakeMessageFilter(source.firstFlightKeys)
         for _ in 0..<count {
             let durations: [Int] = [false, true].map { isHybrid in
                 let begin = microseconds()

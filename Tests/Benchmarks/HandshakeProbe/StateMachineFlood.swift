@@ -20,8 +20,8 @@ struct StateMachineFlood {
         let source = CredentialSource(web)
         let target = domain.target(web)
         let flights = StateMachineFlood.bogus(1_000, target, client)
-        var slots = HandshakeSlots<Int>()
-        var gate = FirstFlightGate(source.firstFlightKeys)
+        var slots = PendingHandshakeLimiter<Int>()
+        var gate = FirstHandshakeMessageFilter(source.firstFlightKeys)
         var (waits, outsiders): ([UInt64], Int) = ([], 0)
         _ = Self.honest(&gate, source, target, client)
         let before = StateMachineFlood.residentBytes()
@@ -54,14 +54,15 @@ struct StateMachineFlood {
     }
 
     private func outsider(
-        _ number: Int, _ flight: [UInt8], _ gate: inout FirstFlightGate, _ slots: inout HandshakeSlots<Int>
+        _ number: Int, _ flight: [UInt8], _ gate: inout FirstHandshakeMessageFilter,
+        _ slots: inout PendingHandshakeLimiter<Int>
     ) {
         let now = Now.current().monotonic
         let source = ConnectionSource(IPAddress(v4: 0x0A00_0000 + UInt32(number % 5_000)))
-        guard slots.passesRateLimit(source, at: now) else { return }
+        guard slots.consumeRateLimitToken(source, at: now) else { return }
         // Every eighth peer says nothing, and keeps its slot until it is pushed out.
         guard number % 8 != 0 else {
-            _ = slots.addSilent(number, from: source, at: now)
+            _ = slots.addConnectionAwaitingFirstMessage(number, from: source, at: now)
             return
         }
         let verdict = flight.withUnsafeBytes { gate.check($0) }
@@ -70,8 +71,8 @@ struct StateMachineFlood {
 
     /// The caller's session; nil where the handshake has failed.
     static func honest(
-        _ gate: inout FirstFlightGate, _ source: CredentialSource, _ target: DialTarget,
-        _ credential: Credential, _ hybrid: HybridAgreement = .off
+        _ gate: inout FirstHandshakeMessageFilter, _ source: CredentialSource, _ target: DialTarget,
+        _ credential: Credential, _ hybrid: HybridKeyAgreement = .off
     ) -> Session? {
         func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
         let now = Now.current()
@@ -116,7 +117,7 @@ struct StateMachineFlood {
 
     /// First flights of the right form and for the right domain, with random message and tag.
     private static func bogus(_ count: Int, _ target: DialTarget, _ credential: Credential) -> [[UInt8]] {
-        let preamble = Preamble(
+        let preamble = HandshakePreamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: credential.bundle.id, topic: target.topic)
         return (0..<count).map { _ in
             let message = (0..<48).map { _ in UInt8.random(in: 0...255) }

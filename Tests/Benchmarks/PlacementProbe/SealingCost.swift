@@ -24,10 +24,11 @@ enum SealingCost {
         ).signed(by: root)
         var keys: [[ReaderKey]] = try (0..<hosts).map { number in
             let key = SigningKeyPair(seed: random())
-            let host = HostRegister.Host(
+            let host = HostRegistry.Host(
                 name: "h\(number)", key: key.publicKey, names: [.everything], joined: now)
             return [
-                ReaderKey(key, try host.certificate(of: bundle.trustDomain, by: root, at: now, serial: 1))!
+                ReaderKey(
+                    key, try host.issuerCertificate(of: bundle.trustDomain, by: root, at: now, serial: 1))!
             ]
         }
         keys[0].append(ReaderKey(signer, certificate)!)

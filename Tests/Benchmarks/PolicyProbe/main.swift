@@ -47,8 +47,8 @@ enum Shape: String, CaseIterable {
         return rule
     }
 
-    private func party(_ namespace: String, _ name: String?) -> PolicyRule.Party {
-        PolicyRule.Party([
+    private func party(_ namespace: String, _ name: String?) -> PolicyRule.WorkloadMatcher {
+        PolicyRule.WorkloadMatcher([
             IdentityPattern(namespace: .exactly(namespace), name: name.map { .exactly($0) } ?? .any)
         ])
     }
@@ -133,7 +133,7 @@ func decide(_ policy: CompiledPolicy, _ shape: Shape, rules: Int, count: Int) ->
         let index = Int(state >> 33) % rules
         return shape.question(number % 2 == 0 ? index : rules + index)
     }
-    let time = PolicyTime(Signer.now)
+    let time = PolicyClockReadings(Signer.now)
     var times = [UInt64](repeating: 0, count: count)
     for number in 0..<count {
         let question = questions[number & 4095]

@@ -12,12 +12,12 @@ let role = CommandLine.arguments.dropFirst().first ?? ""
 
 func enter() -> [SystemError] {
     switch role {
-    case "sidecar": Confinement.enterAsSidecar()
+    case "sidecar": Confinement.applySidecarSandbox()
     case "node": Confinement.enterAsNode()
     case "issuer": Confinement.enterAsIssuer()
-    case "state": Confinement.enterAsState()
-    case "http": Confinement.enterAsHTTP()
-    case "scripts": Confinement.enterAsScripts()
+    case "state": Confinement.applyStateProcessSandbox()
+    case "http": Confinement.applyHTTPProcessSandbox()
+    case "scripts": Confinement.applyScriptProcessSandbox()
     case "rendezvous": Confinement.enterAsRendezvous()
     case "parser": Confinement.confineParserProcess()
     case "volume-files": Confinement.confineVolumeFilesProcess()

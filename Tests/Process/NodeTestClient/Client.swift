@@ -104,7 +104,7 @@ final class Client {
 
     func withdraw() {
         guard let issued else { return }
-        node?.withdraw(tombstone: tombstone(issued))
+        node?.withdrawAnnouncements(tombstone: tombstone(issued))
     }
 
     private func tombstone(_ issued: IssuedCertificate) -> [UInt8] {

@@ -50,7 +50,7 @@ struct PolicyNodeTests {
 
         /// As a later version may sign it, with a field that this one doesn't know.
         func policy(_ epoch: UInt64, with field: UInt64) throws -> (bytes: [UInt8], head: PolicyHead) {
-            var fields = try CBORFields(CBOR(canonical: document(epoch).body()), of: "policy")
+            var fields = try CBORFields(CBOR(canonical: document(epoch).encodedBody()), of: "policy")
             fields[field] = .text("later")
             let signed = SignedBytes(body: fields.item.encoded(), context: .policy, signedBy: key).encoded()
             let head = try #require(PolicyHead(epoch: epoch, hash: SHA256.hash(signed)))

@@ -18,7 +18,8 @@ struct RelayServerTests {
     private let key = [UInt8](repeating: 3, count: 32)
 
     private func flight() throws -> FirstFlight {
-        let preamble = Preamble(pattern: .xk, offered: 1...1, chosen: 1, domain: domain, topic: topic)
+        let preamble = HandshakePreamble(
+            pattern: .xk, offered: 1...1, chosen: 1, domain: domain, topic: topic)
         return try FirstFlight(
             parsing: FirstFlight.encode(preamble, message: [UInt8](repeating: 4, count: 48), key: key))
     }

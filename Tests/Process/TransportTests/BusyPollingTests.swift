@@ -4,7 +4,7 @@ import Transport
 
 struct BusyPollingTests {
     private struct Loop {
-        var polling = BusyPolling()
+        var polling = BusyPollingHeuristic()
         var now = MonotonicTime(nanoseconds: 1_000_000_000)
         var polls = false
 
@@ -16,8 +16,9 @@ struct BusyPollingTests {
                 let duration = MonotonicTime.Duration(nanoseconds: wait * 1_000)
                 if polls { polled.append(wait) }
                 now = now + duration
-                polling.beginTurn(at: now, polled: polls ? min(duration, BusyPolling.duration) : .seconds(0))
-                polls = polling.endTurn(at: now, sockets: sockets, bytesRead: bytes)
+                polling.beginLoopIteration(
+                    at: now, polled: polls ? min(duration, BusyPollingHeuristic.duration) : .seconds(0))
+                polls = polling.endIterationAndDecideToPoll(at: now, sockets: sockets, bytesRead: bytes)
             }
             return polled
         }
@@ -49,7 +50,7 @@ struct BusyPollingTests {
         var loop = Loop()
         var hasPaused = false
         for _ in 0..<10 {
-            loop.polling.beginTurn(at: loop.now, polled: .milliseconds(3))
+            loop.polling.beginLoopIteration(at: loop.now, polled: .milliseconds(3))
             if loop.run([40], times: pollsBetween).count < pollsBetween - 10 { hasPaused = true }
         }
         #expect(hasPaused == pauses)
@@ -58,7 +59,7 @@ struct BusyPollingTests {
     @Test("polling pauses after it has lost the processor, for five seconds at most")
     func stall() {
         var loop = Loop()
-        loop.polling.beginTurn(at: loop.now, polled: .seconds(60))
+        loop.polling.beginLoopIteration(at: loop.now, polled: .seconds(60))
         #expect(loop.run([40]).isEmpty)
         loop.now = loop.now + .seconds(5)
         #expect(!loop.run([40]).isEmpty)

@@ -6,7 +6,7 @@ struct JSONTests {
     @Test("objects, arrays and values nest with commas where they belong")
     func nesting() {
         var json = JSONWriter()
-        json.object { json in
+        json.writeObject { json in
             json.member("a", 1)
             json.member("b", array: [1, 2]) { $0.value($1) }
             json.member("c") { inner in
@@ -30,12 +30,12 @@ struct JSONTests {
     @Test("numbers of every width are exact")
     func numbers() {
         var json = JSONWriter()
-        json.array([UInt64.max, 0]) { $0.value($1) }
+        json.writeArray([UInt64.max, 0]) { $0.value($1) }
         json.value(Int64.min)
         #expect(json.text == "[18446744073709551615,0],-9223372036854775808")
         for number: UInt64 in [0, 9, 10, 99, 100, 1 << 63, .max] {
             var json = JSONWriter()
-            json.object { $0.member("n", number) }
+            json.writeObject { $0.member("n", number) }
             #expect(json.text == #"{"n":\#(number)}"#)
         }
     }
@@ -43,7 +43,7 @@ struct JSONTests {
     @Test("bytes are hexadecimal, however many")
     func hex() {
         var json = JSONWriter()
-        json.object { json in
+        json.writeObject { json in
             json.member("a", hex: [0, 0x9F])
             json.member("b", hex: nil)
             json.member("c", array: [[], [UInt8](repeating: 0xAB, count: 5_000)]) { $0.value(hex: $1) }

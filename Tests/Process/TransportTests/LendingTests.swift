@@ -29,9 +29,9 @@ struct LendingTests {
         let ends = (0..<count).map { _ in KeptEnd() }
         try pair.run {
             for (index, connection) in connections.enumerated() {
-                let open = FlowOpen(port: ServicePort(80, .tcp), sourcePort: 40_000, lendsSocket: true)
+                let open = FlowOpenRequest(port: ServicePort(80, .tcp), sourcePort: 40_000, lendsSocket: true)
                 let id = try #require(
-                    pair.caller.openStream(open, permit: linkPermit(), end: KeptEnd()))
+                    pair.caller.openStream(open, permit: linkPermit(), handler: KeptEnd()))
                 pair.calleeNotes.ends[id] = ends[index]
                 pair.caller.passSocket(connection.sidecar, on: id)
                 // The descriptor's number may be reused before the socket is sent.
@@ -62,7 +62,7 @@ struct LendingTests {
         try pair.until("the stream is there") { pair.callee?.streamCount == 1 }
         try pair.run {
             pair.callee?.send(.account(id, account))
-            pair.callee?.reset(id, .finished)
+            pair.callee?.resetStream(id, .finished)
         }
         try pair.until("the caller heard") { own.reset != nil }
         #expect(own.account == account)

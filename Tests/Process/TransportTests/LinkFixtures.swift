@@ -52,7 +52,7 @@ struct LinkDomain {
     }
 }
 
-func linkPermit(_ gate: DecisionGate = DecisionGate()) throws -> FlowPermit {
+func linkPermit(_ gate: DecisionEpochCounter = DecisionEpochCounter()) throws -> FlowPermit {
     let web = try WorkloadName(namespace: "default", name: "web")
     return try #require(
         Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
@@ -63,18 +63,18 @@ func linkPermit(_ gate: DecisionGate = DecisionGate()) throws -> FlowPermit {
 final class LinkNotes: PeerLinkDelegate {
     var established: [SessionPeer] = []
     var renewed: [SessionPeer] = []
-    var opened: [(StreamID, FlowOpen)] = []
+    var opened: [(StreamID, FlowOpenRequest)] = []
     var frames: [ControlFrame] = []
     var closed: [(CloseReason, String)] = []
     /// The ends that inbound streams are attached to; others stay as they are.
     var ends: [StreamID: any LocalStreamHandler] = [:]
 
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) { established.append(peer) }
-    func linkRenewed(_ link: PeerLink, _ peer: SessionPeer) { renewed.append(peer) }
-    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen) {
+    func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer) { renewed.append(peer) }
+    func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest) {
         opened.append((stream, open))
         if let end = ends[stream], let permit = try? linkPermit() {
-            link.attach(stream, permit: permit, end: end)
+            link.attachStream(stream, permit: permit, handler: end)
         }
     }
     func link(_ link: PeerLink, received frame: ControlFrame) { frames.append(frame) }
@@ -104,8 +104,8 @@ final class KeptEnd: LocalStreamHandler, @unchecked Sendable {
     func receiveEndOfStream() { hasEnded = true }
     func receiveReset(_ reason: CloseReason) { reset = reason }
     func receiveSocket(_ descriptor: Int32) { sockets.append(descriptor) }
-    func receiveAccount(_ account: PassedSocketReport) { self.account = account }
-    func becameSendable() {
+    func handlePassedSocketReport(_ account: PassedSocketReport) { self.account = account }
+    func streamDidBecomeWritable() {
         sendableCount += 1
         whenSendable?()
     }
@@ -128,7 +128,7 @@ final class LinkPair: @unchecked Sendable {
     // Owner: the event loop; the test's thread only makes it.
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let loop: any EventLoop
-    private(set) var events: SocketEvents!
+    private(set) var events: SocketEventDispatcher!
     let domain: LinkDomain
     let source: CredentialSource
     var caller: PeerLink!
@@ -165,13 +165,14 @@ final class LinkPair: @unchecked Sendable {
             topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: 1...1)
         let credential = try domain.credential("client", key: 50)
         try run {
-            self.events = try SocketEvents(eventLoop: self.loop)
+            self.events = try SocketEventDispatcher(eventLoop: self.loop)
             self.listener.accepted = { socket in
                 self.callee = PeerLink.accept(
                     id: .firstAccepted, socket: socket, credentials: self.source, on: self.events,
                     delegate: self.calleeNotes)
             }
-            #expect(self.events.watchLevelTriggered(SocketEvents.input, of: socket, for: self.listener))
+            #expect(
+                self.events.watchLevelTriggered(SocketEventDispatcher.input, of: socket, for: self.listener))
             self.caller = PeerLink.dial(
                 id: LinkID(number: 1), target: target, credential: credential, local: local, on: self.events,
                 delegate: self.callerNotes)
@@ -210,11 +211,11 @@ final class LinkPair: @unchecked Sendable {
         try run {
             let id = try #require(
                 self.caller.openStream(
-                    FlowOpen(port: ServicePort(80, `protocol`), sourcePort: 40_000),
-                    permit: linkPermit(), end: own))
+                    FlowOpenRequest(port: ServicePort(80, `protocol`), sourcePort: 40_000),
+                    permit: linkPermit(), handler: own))
             self.calleeNotes.ends[id] = end
-            if end.takes == nil { end.takes = { self.callee?.reportConsumed($0, on: id) } }
-            if own.takes == nil { own.takes = { self.caller.reportConsumed($0, on: id) } }
+            if end.takes == nil { end.takes = { self.callee?.reportConsumedBytes($0, on: id) } }
+            if own.takes == nil { own.takes = { self.caller.reportConsumedBytes($0, on: id) } }
             return id
         }
     }

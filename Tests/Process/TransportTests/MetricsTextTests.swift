@@ -5,10 +5,10 @@ import Transport
 struct MetricsTextTests {
     @Test("a family has its help, its type and then its samples")
     func families() {
-        var text = MetricsText()
+        var text = PrometheusTextWriter()
         text.addFamily("a_total", .counter, "Things.") { family in
-            family.sample([("x", "1"), ("y", "2")], UInt64.max)
-            family.sample([], 0)
+            family.addSample([("x", "1"), ("y", "2")], UInt64.max)
+            family.addSample([], 0)
         }
         text.addSingleSample("b", .gauge, "One thing.", -3)
         #expect(
@@ -26,15 +26,15 @@ struct MetricsTextTests {
 
     @Test("a family without samples is left out")
     func empty() {
-        var text = MetricsText()
+        var text = PrometheusTextWriter()
         text.addFamily("a_total", .counter, "Things.") { _ in }
         #expect(text.text.isEmpty)
     }
 
     @Test("label values are escaped")
     func escaping() {
-        var text = MetricsText()
-        text.addFamily("a", .gauge, "Things.") { $0.sample([("x", "a\"b\\c\nd")], 1) }
+        var text = PrometheusTextWriter()
+        text.addFamily("a", .gauge, "Things.") { $0.addSample([("x", "a\"b\\c\nd")], 1) }
         #expect(text.text.hasSuffix(#"a{x="a\"b\\c\nd"} 1"# + "\n"))
     }
 }

@@ -20,7 +20,7 @@ struct PeerLinkLoadTests {
         try pair.run {
             for (id, size) in zip(ids, sizes) {
                 _ = pair.caller.write(ByteBuffer(repeating: 1, count: size), on: id)
-                pair.caller.finish(id)
+                pair.caller.finishStream(id)
             }
         }
         try pair.until("the shorter one") { far[1].hasEnded }
@@ -45,7 +45,7 @@ struct PeerLinkLoadTests {
             let isCaller = serial % 2 == 0
             let renewed = try pair.domain.credential(
                 isCaller ? "client" : "web", key: UInt8(serial), serial: serial)
-            try pair.run { (isCaller ? pair.caller : pair.callee)?.renew(renewed) }
+            try pair.run { (isCaller ? pair.caller : pair.callee)?.renewCredential(renewed) }
             try pair.until("certificate \(serial)") {
                 (isCaller ? pair.calleeNotes : pair.callerNotes).renewed.last?.certificate.serial == serial
             }
@@ -153,10 +153,10 @@ struct PeerLinkLoadTests {
                 else { return }
                 switch dice {
                 case 0:
-                    link.reset(id, .workloadReset)
+                    link.resetStream(id, .workloadReset)
                     script.resetBy = end
                 case 1, 2:
-                    link.finish(id)
+                    link.finishStream(id)
                     script.isFinished[end] = true
                 default:
                     _ = link.write(ByteBuffer(repeating: byte, count: size), on: id)
@@ -167,7 +167,7 @@ struct PeerLinkLoadTests {
         try pair.run {
             for (script, id) in zip(scripts, ids) where script.resetBy == nil {
                 for end in 0...1 where !script.isFinished[end] {
-                    (end == 0 ? pair.caller : pair.callee)?.finish(id)
+                    (end == 0 ? pair.caller : pair.callee)?.finishStream(id)
                 }
             }
         }

@@ -126,14 +126,14 @@ struct PeerLinkTests {
         try pair.run {
             pair.caller.send(.calls(.ports([80])))
             #expect(pair.caller.write(ByteBuffer(string: "ping"), on: id))
-            pair.caller.finish(id)
+            pair.caller.finishStream(id)
         }
         try pair.until("the request") { far.bytes == Array("ping".utf8) && far.hasEnded }
         try pair.run {
             #expect(pair.calleeNotes.frames == [.calls(.ports([80]))])
             pair.callee?.send(.accepted(id))
             _ = pair.callee?.write(ByteBuffer(string: "pong"), on: id)
-            pair.callee?.finish(id)
+            pair.callee?.finishStream(id)
         }
         try pair.until("the answer") { near.bytes == Array("pong".utf8) && near.hasEnded }
         try pair.run {
@@ -161,7 +161,7 @@ struct PeerLinkTests {
         try pair.run {
             for (id, payload) in zip(ids, payloads) {
                 _ = pair.caller.write(payload, on: id)
-                pair.caller.finish(id)
+                pair.caller.finishStream(id)
             }
         }
         try pair.until("all streams") { far.allSatisfy(\.hasEnded) }
@@ -189,7 +189,7 @@ struct PeerLinkTests {
         try pair.until("a window's worth") { far.bytes.count == window }
         try pair.run {
             #expect(near.sendableCount == 0)
-            pair.callee?.reportConsumed(window, on: id)
+            pair.callee?.reportConsumedBytes(window, on: id)
         }
         try pair.until("the rest") { far.bytes.count == window + 10_000 && near.sendableCount == 1 }
     }
@@ -218,7 +218,7 @@ struct PeerLinkTests {
         let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         try pair.until("attached") { pair.callee?.streamCount == 1 }
-        try pair.run { pair.caller.reset(id, .workloadReset) }
+        try pair.run { pair.caller.resetStream(id, .workloadReset) }
         try pair.until("reset") { far.reset == .workloadReset }
         try pair.run {
             #expect(pair.calleeNotes.frames == [.reset(id, .workloadReset)])
@@ -238,7 +238,8 @@ struct PeerLinkTests {
             let permit = try linkPermit()
             let id = try #require(
                 pair.caller.openStream(
-                    FlowOpen(port: ServicePort(80, .tcp), sourcePort: 1), permit: permit, end: near))
+                    FlowOpenRequest(port: ServicePort(80, .tcp), sourcePort: 1), permit: permit, handler: near
+                ))
             permit.revoke()
             _ = pair.caller.write(ByteBuffer(string: "secret"), on: id)
             #expect(near.reset == .policy)
@@ -298,8 +299,8 @@ struct PeerLinkTests {
         let renewed = try pair.domain.credential("client", key: 51, serial: 77)
         try pair.run {
             _ = pair.caller.write(ByteBuffer(repeating: 1, count: 200_000), on: id)
-            pair.caller.renew(renewed)
-            pair.caller.finish(id)
+            pair.caller.renewCredential(renewed)
+            pair.caller.finishStream(id)
         }
         try pair.until("renewed") { pair.calleeNotes.renewed.map(\.certificate.serial) == [77] }
         try pair.until("all bytes") { far.hasEnded && far.bytes.count == 200_000 }

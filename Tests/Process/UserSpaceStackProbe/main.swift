@@ -13,7 +13,9 @@ case UserSpaceStackProcess.subcommand: exit(UserSpaceStackProcess.run(Array(argu
 case "attack" where arguments.count == 4:
     let sidecar = getppid()
     if arguments[1] != "none" {
-        guard UserSpaceStackProcess.confine(forwards: arguments[2] == "slirp") != nil else { exit(1) }
+        guard UserSpaceStackProcess.enterSandbox(createsListener: arguments[2] == "slirp") != nil else {
+            exit(1)
+        }
     }
     if arguments[1] == "filter" {
         guard mesh_seccomp_user_space_stack(arguments[2] == "slirp" ? 1 : 0) == 0 else { exit(1) }

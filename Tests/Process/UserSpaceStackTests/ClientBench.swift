@@ -36,7 +36,7 @@ final class ClientBench {
             let client = StackClient(
                 StackClient.Settings(
                     tap: tap, own: UserSpaceStackTests.own, datapath: .slirp, starter: starter),
-                events: try SocketEvents(eventLoop: loop), delegate: heard)
+                events: try SocketEventDispatcher(eventLoop: loop), delegate: heard)
             client.start()
             return (NIOLoopBound(heard, eventLoop: loop), NIOLoopBound(client, eventLoop: loop))
         }.wait()

@@ -47,11 +47,11 @@ struct LyingStackTests {
         "a stack may open flows without asking only from its workload to a served address",
         arguments: ["unserved-flow", "served-flow-of-another", "no-descriptor"])
     func liesWhereServed(lie: String) throws {
-        let (bench, path) = try begin(lie) { $0.serve(StackClientTests.peer) }
+        let (bench, path) = try begin(lie) { $0.preauthorizeConnections(to: StackClientTests.peer) }
         defer { end(bench, path) }
         if lie == "no-descriptor" {
             let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
-            bench.perform { $0.answer(id, .open) }
+            bench.perform { $0.answerConnectionQuery(id, .open) }
         }
         let next = bench.next { Optional($0) }
         guard case .ended("protocol violation")? = next else {
@@ -70,7 +70,9 @@ struct LyingStackTests {
         let (bench, path) = try begin(lie)
         defer { end(bench, path) }
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
-        if lie != "unanswered-flow", lie != "repeated" { bench.perform { $0.answer(id, .open) } }
+        if lie != "unanswered-flow", lie != "repeated" {
+            bench.perform { $0.answerConnectionQuery(id, .open) }
+        }
         let next = bench.next { Optional($0) }
         guard case .ended("protocol violation")? = next else {
             Issue.record("\(lie): \(String(describing: next))")
@@ -83,7 +85,7 @@ struct LyingStackTests {
         let (bench, path) = try begin("truth")
         defer { end(bench, path) }
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
-        bench.perform { $0.answer(id, .open) }
+        bench.perform { $0.answerConnectionQuery(id, .open) }
         let flow = try #require(bench.next { if case .opened(let flow, id) = $0 { flow } else { nil } })
         #expect(fcntl(flow, F_GETFL) & O_NONBLOCK != 0)
         close(flow)

@@ -14,7 +14,7 @@ struct QueueTests {
         init(_ channel: StackChannel) { self.channel = channel }
 
         func send(_ bytes: [UInt8], flow: Int32 = -1, leaving reserve: Int = 0) -> Bool {
-            channel.send(StackChannel.Packet(bytes: bytes, flow: flow), leaving: reserve)
+            channel.send(StackChannel.Packet(bytes: bytes, flow: flow), reservingSlots: reserve)
         }
     }
 
@@ -55,7 +55,7 @@ struct QueueTests {
         }
         let expected = (1..<Limits.stackQueueMaximum).map { $0 & 255 }
         #expect(heard.filter { $0 >= 0 } == expected && !sender.channel.isBlocked)
-        sender.channel.end()
+        sender.channel.closeAndDiscardQueue()
     }
 
     @Test("queued bytes are capped at the limit")
@@ -72,7 +72,7 @@ struct QueueTests {
         let rest = Limits.stackQueueBytesMaximum - waiting
         #expect(!sender.send(Array(repeating: 0, count: rest + 1)))
         #expect(sender.send(Array(repeating: 0, count: rest)))
-        sender.channel.end()
+        sender.channel.closeAndDiscardQueue()
     }
 
     @Test("datagrams leave room to commands")
@@ -83,7 +83,7 @@ struct QueueTests {
         while sender.send([1], leaving: 10) {}
         for _ in 0..<10 { #expect(sender.send([2])) }
         #expect(!sender.send([2]))
-        sender.channel.end()
+        sender.channel.closeAndDiscardQueue()
     }
 
     @Test("a descriptor goes with its message and isn't kept, sent or refused")
@@ -105,7 +105,7 @@ struct QueueTests {
         let refused = open("/dev/null", O_RDONLY)
         #expect(!sender.send([1], flow: refused))
         #expect(fcntl(refused, F_GETFD) < 0)
-        sender.channel.end()
+        sender.channel.closeAndDiscardQueue()
     }
 
     @Test(

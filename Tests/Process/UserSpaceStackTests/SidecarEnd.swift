@@ -33,7 +33,7 @@ final class SidecarEnd {
     }
 
     /// The next question, answered.
-    func question(_ answer: StackAnswer) -> FourTuple? {
+    func question(_ answer: StackConnectionVerdict) -> FourTuple? {
         guard
             let (id, tuple) = next({ if case .question(let id, let tuple) = $0 { (id, tuple) } else { nil } })
         else { return nil }

@@ -25,7 +25,7 @@ struct StackClientTests {
         bench.world.start("connect 198.18.7.8 80 a")
         let asked = try #require(bench.next { if case .asked(let id, let to) = $0 { (id, to) } else { nil } })
         #expect(asked.1 == Self.peer && bench.isRunning)
-        bench.perform { $0.answer(asked.0, .open) }
+        bench.perform { $0.answerConnectionQuery(asked.0, .open) }
         let flow = try #require(bench.next { if case .opened(let flow, asked.0) = $0 { flow } else { nil } })
         defer { close(flow) }
         #expect(bench.world.answer().split(separator: " ").count == 2)
@@ -43,7 +43,7 @@ struct StackClientTests {
         bench.world.start("udp 198.18.7.8 99 x")
         let lost = try #require(
             bench.next { if case .received(_, let source, let to) = $0 { (source, to) } else { nil } })
-        bench.perform { $0.refuse(datagramFrom: lost.0, to: lost.1) }
+        bench.perform { $0.sendPortUnreachable(datagramFrom: lost.0, to: lost.1) }
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
@@ -51,7 +51,7 @@ struct StackClientTests {
     func stalledClient() throws {
         let bench = try ClientBench(stallMicroseconds: 500_000)
         defer { bench.stop() }
-        bench.perform { $0.serve(Self.peer) }
+        bench.perform { $0.preauthorizeConnections(to: Self.peer) }
         bench.world.start("connect 198.18.7.8 80 a")
         let event = try #require(bench.next { Optional($0) })
         guard case .opened(let flow, _) = event else {
@@ -68,7 +68,7 @@ struct StackClientTests {
         let unlisted = Endpoint(IPAddress(v4: 0x5DB8_D822), 443)
         // Nobody is at this address of ours, so that the attempt ends at once.
         let listed = Endpoint(IPAddress(v4: 0x0A63_0001), 9)
-        bench.perform { #expect($0.allow(listed, until: nil)) }
+        bench.perform { #expect($0.allowEgress(listed, until: nil)) }
         #expect(bench.world.run("connect 93.184.216.34 443") == "ECONNREFUSED")
         let first = try #require(bench.next { if case .egress(let report) = $0 { report } else { nil } })
         #expect(first.event == .refused(.notAllowed, attempts: 1))
@@ -80,7 +80,7 @@ struct StackClientTests {
         // The first frame may be one that the kernel sends again.
         bench.world.start("connect 198.18.7.8 80")
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
-        bench.perform { $0.answer(id, .refuse) }
+        bench.perform { $0.answerConnectionQuery(id, .refuse) }
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
@@ -94,7 +94,7 @@ struct StackClientTests {
             return settled.wait(timeout: .now() + 20) == .success
         }
         #expect(settles())
-        bench.perform { $0.serve(Self.peer) }
+        bench.perform { $0.preauthorizeConnections(to: Self.peer) }
         bench.world.start("connect 198.18.7.8 80 a")
         #expect(bench.next { if case .opened(let flow, _) = $0 { close(flow) } else { nil } } != nil)
         #expect(settles())
@@ -108,7 +108,7 @@ struct StackClientTests {
     func served() throws {
         let bench = try ClientBench()
         defer { bench.stop() }
-        bench.perform { $0.serve(Self.peer) }
+        bench.perform { $0.preauthorizeConnections(to: Self.peer) }
         for _ in 0..<2 {
             bench.world.start("connect 198.18.7.8 80 a")
             let event = try #require(bench.next { Optional($0) })
@@ -127,16 +127,16 @@ struct StackClientTests {
         let flow = try #require(bench.next { if case .opened(let flow, _) = $0 { flow } else { nil } })
         close(flow)
         _ = bench.world.answer()
-        bench.perform { $0.withdraw(Self.peer) }
+        bench.perform { $0.removePreauthorization(for: Self.peer) }
         // A frame can overtake a command. Commands keep their order, so the refusal shows that the withdrawal has arrived.
         bench.world.start("udp 198.18.7.8 99 x")
         let probe = try #require(
             bench.next { if case .received(_, let source, let to) = $0 { (source, to) } else { nil } })
-        bench.perform { $0.refuse(datagramFrom: probe.0, to: probe.1) }
+        bench.perform { $0.sendPortUnreachable(datagramFrom: probe.0, to: probe.1) }
         #expect(bench.world.answer() == "ECONNREFUSED")
         bench.world.start("connect 198.18.7.8 80 b")
         let id = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
-        bench.perform { $0.answer(id, .refuse) }
+        bench.perform { $0.answerConnectionQuery(id, .refuse) }
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
@@ -151,8 +151,8 @@ struct StackClientTests {
         // The workload's kernel repeats its SYN.
         let new = try #require(bench.next { if case .asked(let id, _) = $0 { id } else { nil } })
         #expect(new != old)
-        bench.perform { $0.answer(old, .open) }
-        bench.perform { $0.answer(new, .refuse) }
+        bench.perform { $0.answerConnectionQuery(old, .open) }
+        bench.perform { $0.answerConnectionQuery(new, .refuse) }
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
@@ -174,16 +174,16 @@ struct StackClientTests {
         bench.perform { client in
             let soon = MonotonicTime(nanoseconds: .max - 1)
             let loopback = Endpoint(IPAddress(v4: 0x7F00_0001), 80)
-            #expect(!client.allow(loopback, until: nil))
+            #expect(!client.allowEgress(loopback, until: nil))
             let inward = Endpoint(IPAddress(v4: 0x0A00_0001), 80)
-            #expect(!client.allow(inward, until: soon) && client.allow(inward, until: nil))
-            #expect(!client.allow(Endpoint(IPAddress(Array(repeating: 1, count: 16))!, 80), until: nil))
+            #expect(!client.allowEgress(inward, until: soon) && client.allowEgress(inward, until: nil))
+            #expect(!client.allowEgress(Endpoint(IPAddress(Array(repeating: 1, count: 16))!, 80), until: nil))
             for port in 1..<Limits.stackAllowancesMaximum / 2 {
-                #expect(client.allow(Endpoint(IPAddress(v4: 0x5DB8_D822), UInt16(port)), until: soon))
+                #expect(client.allowEgress(Endpoint(IPAddress(v4: 0x5DB8_D822), UInt16(port)), until: soon))
             }
-            #expect(!client.allow(Endpoint(IPAddress(v4: 0x5DB8_D823), 1), until: soon))
-            client.revoke(inward)
-            #expect(client.allow(Endpoint(IPAddress(v4: 0x5DB8_D823), 1), until: soon))
+            #expect(!client.allowEgress(Endpoint(IPAddress(v4: 0x5DB8_D823), 1), until: soon))
+            client.revokeEgress(inward)
+            #expect(client.allowEgress(Endpoint(IPAddress(v4: 0x5DB8_D823), 1), until: soon))
         }
     }
 }

@@ -19,10 +19,10 @@ final class StackSpawner: StackStarter, Sendable {
         self.tap = tap
     }
 
-    deinit { endStack() }
+    deinit { killStackProcess() }
 
     func startStack(channel: CInt) throws(SystemError) {
-        endStack()
+        killStackProcess()
         let words = [
             executable, StackProcessInterface.subcommand, "slirp", UserSpaceStackTests.own.description,
         ]
@@ -40,7 +40,7 @@ final class StackSpawner: StackStarter, Sendable {
         usleep(stallMicroseconds)
     }
 
-    func endStack() {
+    func killStackProcess() {
         let process = running.withLock { running in
             defer { running = 0 }
             return running

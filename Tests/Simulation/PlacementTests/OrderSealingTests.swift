@@ -46,9 +46,9 @@ private struct SealedDomain {
 
     func keys(_ host: String, _ names: String, by signer: SigningKeyPair? = nil) throws -> [ReaderKey] {
         let pair = Self.pair(of: host)
-        let entry = HostRegister.Host(
+        let entry = HostRegistry.Host(
             name: host, key: pair.publicKey, names: [try Self.pattern(names)], joined: JournalTests.begin)
-        let issuer = try entry.certificate(
+        let issuer = try entry.issuerCertificate(
             of: bundle.trustDomain, by: signer ?? root, at: JournalTests.begin, serial: 1)
         return [try #require(ReaderKey(pair, issuer))]
     }

@@ -99,8 +99,10 @@ import Workloads
             try [shop, billing].flatMap { index in
                 let flow = try #require(world.sidecars[index].flows.keys.first)
                 return ["orders.new", "orders.secret"].map {
-                    world.sidecars[index].core.decide(channel: Array($0.utf8), on: flow, at: world.now)
-                        .isAllowed
+                    world.sidecars[index].core.authorizeMessage(
+                        channel: Array($0.utf8), on: flow, at: world.now
+                    )
+                    .isAllowed
                 }
             }
         }

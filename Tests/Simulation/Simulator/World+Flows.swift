@@ -62,7 +62,7 @@ extension World {
     }
 
     func openStream(
-        _ flow: FlowHandle, _ link: LinkID, _ open: FlowOpen, _ permit: FlowPermit, from index: Int,
+        _ flow: FlowHandle, _ link: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit, from index: Int,
         isOffered: Bool = false
     ) {
         checkLabel(of: flow, on: link, from: index)
@@ -113,7 +113,7 @@ extension World {
 
     func sendChunk(_ flow: FlowHandle, of index: Int) {
         guard let sent = sidecars[index].flows[flow], !sidecars[index].isDead else { return }
-        if sent.permit?.admitSent(World.chunkBytes) == true {
+        if sent.permit?.authorizeAndCountSent(World.chunkBytes) == true {
             check(index, sent, isSending: true)
             transmit(on: sent.link, from: index) { world, end in
                 world.receiveChunk(on: end.link, sent.stream, at: end.sidecar)
@@ -126,7 +126,7 @@ extension World {
         guard
             let (flow, state) = sidecars[index].flows.first(where: {
                 $0.value.link == link && $0.value.stream == stream
-            }), let permit = state.permit, permit.admitReceived(World.chunkBytes)
+            }), let permit = state.permit, permit.authorizeAndCountReceived(World.chunkBytes)
         else { return }
         sidecars[index].flows[flow]?.bytesReceived += World.chunkBytes
         sidecars[index].bytesReceived += World.chunkBytes

@@ -180,11 +180,12 @@ package final class World {
         var document = PolicyDocument(
             trustDomain: domain.bundle.id, epoch: epoch, issuedAt: now.wall, mode: .enforce,
             unmatched: .configs)
-        let anyone = PolicyRule.Party.anyone
+        let anyone = PolicyRule.WorkloadMatcher.anyone
         document.rules = callers.sorted().map { caller in
             let pattern = IdentityPattern(
                 namespace: .exactly(caller.namespace), name: .exactly(caller.name))
-            return PolicyRule(.deny, name: caller.name, from: PolicyRule.Party([pattern]), to: anyone)
+            return PolicyRule(
+                .deny, name: caller.name, from: PolicyRule.WorkloadMatcher([pattern]), to: anyone)
         }
         document.channelRules = channels
         hand(.policy(domain.sign(document, at: now.wall).encoded), to: index)

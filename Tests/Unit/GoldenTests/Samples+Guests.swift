@@ -6,12 +6,13 @@ import Workloads
 extension Samples {
     mutating func addGuests() throws {
         let names = [try IdentityPattern(parsing: "shop/web", namespace: "", trustDomain: nil)]
-        var register = GuestRegister()
+        var register = GuestTokenRegistry()
         try register.addToken(filled(1), toRun: names, for: .seconds(60), bundle: [4], at: given.time)
-        try add("guest-register", [register], write: { $0.encoded() }, read: GuestRegister.init(canonical:))
         try add(
-            "guest-secrets", [[given.secret]], write: GuestRegister.encoded(secrets:),
-            read: GuestRegister.secrets)
+            "guest-register", [register], write: { $0.encoded() }, read: GuestTokenRegistry.init(canonical:))
+        try add(
+            "guest-secrets", [[given.secret]], write: GuestTokenRegistry.encoded(secrets:),
+            read: GuestTokenRegistry.decodeSecrets)
         let token = JoinToken(
             addresses: [.endpoint(given.endpoint)], bundle: given.grant.bundle, secret: given.secret,
             isForGuests: true)
@@ -43,7 +44,7 @@ extension Samples {
         try addSharedTokens(register.tokens[0], guest)
     }
 
-    private mutating func addSharedTokens(_ terms: GuestRegister.Token, _ known: KnownGuest) throws {
+    private mutating func addSharedTokens(_ terms: GuestTokenRegistry.Token, _ known: KnownGuest) throws {
         let (key, address) = (
             given.secret.guestKey, SharedGuestToken.Address(.endpoint(given.endpoint), isOfHost: true)
         )

@@ -47,13 +47,15 @@ extension Samples {
                     number: number, callee: given.instance, endpoints: [given.endpoint], time: given.time)
             ],
             write: {
-                try $0.sealed(
+                try $0.signAndEncrypt(
                     to: given.staticKey.publicKey, by: given.credential,
                     ephemeral: X25519KeyPair(secret: filled(1)))
             },
             read: {
-                try CallbackRequest.opened($0, by: [given.staticKey], trusting: given.bundle, at: given.time)
-                    .0
+                try CallbackRequest.decryptAndVerify(
+                    $0, by: [given.staticKey], trusting: given.bundle, at: given.time
+                )
+                .0
             })
         let nodes = [
             DHTEndpoint(compact: [127, 0, 0, 1, 0, 80])!, DHTEndpoint(compact: filled(0, 15) + [1, 0, 81])!,
@@ -81,7 +83,7 @@ extension Samples {
             $0.relayed = 8
             $0.seenAt = given.endpoint
             $0.unlinked = ["b"]
-            $0.internet = with(InternetSearchStatus()) {
+            $0.internet = with(DHTSearchStatus()) {
                 $0.problem = "slow"
                 $0.searches = 1
                 $0.answered = 2
@@ -126,7 +128,7 @@ extension Samples {
         }
         try add(
             "known-hosts",
-            hosts.map { host in with(KnownHosts(domain: given.bundle.id)) { _ = $0.recordSighting(host) } },
+            hosts.map { host in with(KnownHosts(domain: given.bundle.id)) { _ = $0.recordHostSeen(host) } },
             by: \.hosts,
             write: { $0.encoded() }, read: KnownHosts.init(canonical:))
         let memories = bareAndFull(
@@ -167,14 +169,14 @@ extension Samples {
             "lan-announcement", [LANAnnouncement(announcement: [1], chain: given.chain)],
             write: { $0.sealed(under: given.discoveryKey, salt: filled(1, LANAnnouncement.saltBytes)) },
             read: { LANAnnouncement(opening: $0, under: given.discoveryKey) })
-        let proofs = bareAndFull(PeerProof(given.credential, versions: 1...2)) {
+        let proofs = bareAndFull(PeerIdentityProof(given.credential, versions: 1...2)) {
             $0.ciphers = RecordCiphers(rawValue: 1)
             $0.encapsulation = [2]
             $0.statements = [[3]]
             $0.time = given.time
         }
-        try add("peer-proof", proofs, by: \.time, write: \.encoded, read: PeerProof.init(parsing:))
-        let verdicts = bareAndFull(Verdicts(head: given.head, decisionEpoch: 1, ports: [])) {
+        try add("peer-proof", proofs, by: \.time, write: \.encoded, read: PeerIdentityProof.init(parsing:))
+        let verdicts = bareAndFull(PortVerdicts(head: given.head, decisionEpoch: 1, ports: [])) {
             $0.ports = bareAndFull(.init(port: ServicePort(80, .tcp), verdict: .allow, rule: "r")) {
                 $0.isStarting = true
             }

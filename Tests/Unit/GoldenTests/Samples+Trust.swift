@@ -94,25 +94,25 @@ extension Samples {
             .certificate([2]), .refused("no"),
         ]
         try add("host-reply", replies)
-        let host = HostRegister.Host(
+        let host = HostRegistry.Host(
             name: "b", key: given.issuerKey.publicKey, names: [.everything], joined: given.time)
         let hosts = bareAndFull(host) {
             $0.mayOperate = true
             $0.mayManage = true
         }
         try add(
-            "host-register", [hosts], write: { HostRegister(hosts: $0).encoded() },
-            read: { try HostRegister(canonical: $0).hosts })
+            "host-register", [hosts], write: { HostRegistry(hosts: $0).encoded() },
+            read: { try HostRegistry(canonical: $0).hosts })
         let end = given.now.monotonic + .seconds(60)
-        var register = HostRegister()
+        var register = HostRegistry()
         register.invitations[filled(1)] = .init(names: [], until: end, places: 1)
         register.invitations[filled(2)] = .init(
             names: [.everything], until: end, places: 3, joined: hosts, manages: true, bundle: [4])
         try add(
             "issuer-invitations", [register], by: { $0.invitations.mapValues(\.joined) },
-            write: { $0.encodedInvitations(in: "boot", at: given.now) ?? [] },
+            write: { $0.encodedInvitations(bootID: "boot", at: given.now) ?? [] },
             read: { bytes in
-                try with(HostRegister()) { try $0.load(invitations: bytes, in: "boot", at: given.now) }
+                try with(HostRegistry()) { try $0.loadInvitations(bytes, bootID: "boot", at: given.now) }
             })
         try add(
             "node-invitations",
@@ -126,8 +126,8 @@ extension Samples {
                     isShared: true)
             ])
         try add(
-            "host-restoration", [HostRestoration(at: given.time, signedBy: given.issuerKey)],
-            write: \.encoded, read: { HostRestoration(canonical: $0, of: given.issuerKey.publicKey) })
+            "host-restoration", [HostRestorationRecord(at: given.time, signedBy: given.issuerKey)],
+            write: \.encoded, read: { HostRestorationRecord(canonical: $0, of: given.issuerKey.publicKey) })
     }
 
     mutating func addPolicies() throws {
@@ -159,7 +159,7 @@ extension Samples {
             $0.settles = [given.head]
             $0.splits = [TrafficSplit(given.web, [.init("1", 90), .init("2", 10)], since: given.time)]
             $0.discovery = .internet
-            $0.ledger = PolicyLedger(epoch: 4, rulesSince: given.time)
+            $0.ledger = PolicyMergeLedger(epoch: 4, rulesSince: given.time)
             $0.ledger?.turns = [
                 filled(1, 16): .init(count: 2, until: nil),
                 filled(2, 16): .init(count: 3, until: given.later),
@@ -182,7 +182,7 @@ extension Samples {
             read: { try SignedPolicy(canonical: $0).document })
         try add(
             "beacon", [given.time],
-            write: { FreshnessBeacon.signed(of: given.bundle.id, at: $0, by: given.leafKey) },
+            write: { FreshnessBeacon.signedBeaconBytes(of: given.bundle.id, at: $0, by: given.leafKey) },
             read: { try FreshnessBeacon(canonical: $0).issuedAt })
         let messages: [PolicyMessage] = [
             .head(given.head), .request(given.head, offset: 1),

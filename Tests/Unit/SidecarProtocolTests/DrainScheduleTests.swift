@@ -13,47 +13,47 @@ struct DrainScheduleTests {
     @Test("nothing to deliver takes no time")
     func empty() {
         var drain = DrainSchedule(launcherWaits: true, at: start)
-        #expect(drain.step(DrainBacklog(), at: start) == .done)
+        #expect(drain.nextStep(DrainBacklog(), at: start) == .done)
     }
 
     @Test("bytes are given up after 60 s without progress, and not before")
     func stalled() {
         var drain = DrainSchedule(launcherWaits: true, at: start)
-        #expect(waits(drain.step(bytes(9), at: start)))
-        #expect(waits(drain.step(bytes(8), at: start + .seconds(59))))
-        #expect(waits(drain.step(bytes(8), at: start + .milliseconds(118_999))))
-        #expect(drain.step(bytes(8), at: start + .seconds(119)) == .giveUp(.stalled))
+        #expect(waits(drain.nextStep(bytes(9), at: start)))
+        #expect(waits(drain.nextStep(bytes(8), at: start + .seconds(59))))
+        #expect(waits(drain.nextStep(bytes(8), at: start + .milliseconds(118_999))))
+        #expect(drain.nextStep(bytes(8), at: start + .seconds(119)) == .giveUp(.stalled))
     }
 
     @Test("steady progress is given up after 15 minutes")
     func limit() {
         var drain = DrainSchedule(launcherWaits: true, at: start)
         for second in 0..<900 {
-            #expect(waits(drain.step(bytes(1_000 - second), at: start + .seconds(UInt64(second)))))
+            #expect(waits(drain.nextStep(bytes(1_000 - second), at: start + .seconds(UInt64(second)))))
         }
-        #expect(drain.step(bytes(1), at: start + .seconds(900)) == .giveUp(.limitReached))
+        #expect(drain.nextStep(bytes(1), at: start + .seconds(900)) == .giveUp(.limitReached))
     }
 
     @Test("work without bytes gets one second after the last bytes")
     func grace() {
         var drain = DrainSchedule(launcherWaits: true, at: start)
-        #expect(waits(drain.step(bytes(9), at: start + .seconds(5))))
-        #expect(waits(drain.step(bytes(0), at: start + .milliseconds(5_999))))
-        #expect(drain.step(DrainBacklog(needsGrace: true), at: start + .seconds(6)) == .done)
+        #expect(waits(drain.nextStep(bytes(9), at: start + .seconds(5))))
+        #expect(waits(drain.nextStep(bytes(0), at: start + .milliseconds(5_999))))
+        #expect(drain.nextStep(DrainBacklog(needsGrace: true), at: start + .seconds(6)) == .done)
     }
 
     @Test("a signal ends the drain, but not within its first 200 ms")
     func interrupted() {
         var drain = DrainSchedule(launcherWaits: true, at: start)
         drain.interrupt()
-        #expect(waits(drain.step(bytes(9), at: start + .milliseconds(199))))
-        #expect(drain.step(bytes(8), at: start + .milliseconds(200)) == .giveUp(.interrupted))
+        #expect(waits(drain.nextStep(bytes(9), at: start + .milliseconds(199))))
+        #expect(drain.nextStep(bytes(8), at: start + .milliseconds(200)) == .giveUp(.interrupted))
     }
 
     @Test("under an earlier launcher the sidecar gives up in time to write its records")
     func earlierLauncher() {
         var drain = DrainSchedule(launcherWaits: false, at: start)
-        #expect(waits(drain.step(bytes(9), at: start + .milliseconds(1_499))))
-        #expect(drain.step(bytes(8), at: start + .milliseconds(1_500)) == .giveUp(.earlierLauncher))
+        #expect(waits(drain.nextStep(bytes(9), at: start + .milliseconds(1_499))))
+        #expect(drain.nextStep(bytes(8), at: start + .milliseconds(1_500)) == .giveUp(.earlierLauncher))
     }
 }

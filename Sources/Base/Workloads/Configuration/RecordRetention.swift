@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A running instance limits its own records by rotating through four files (`RecordFile`). The records of exited instances are
+//   A running instance limits its own records by rotating through four files (`FlowRecordFileAppender`). The records of exited instances are
 //   removed per instance, oldest first, by the next sidecar that writes records (`RecordRetentionPlanner`). Both kinds of removal are noted
 //   in that sidecar's own records, in a line that it signs like any other.
 

@@ -28,25 +28,26 @@ package struct CanaryPair: Sendable {
     /// Creates the canaries' keys and certificates from `seed`, which must contain exactly `seedByteCount` random bytes.
     package init(seed: [UInt8], at now: WallTime) throws(CertificateError) {
         precondition(seed.count == CanaryPair.seedByteCount)
-        func part(_ index: Int) -> [UInt8] { Array(seed[(index * 32)..<(index * 32 + 32)]) }
-        let rootKey = SigningKeyPair(seed: part(0))
-        let issuerKey = SigningKeyPair(seed: part(1))
-        let root = try CanaryPair.contents(.root, nil, rootKey, serial: 1, at: now).signed(by: rootKey)
-        var issuer = CanaryPair.contents(.issuer, .host("drill"), issuerKey, serial: 2, at: now)
+        func seedSlice(_ index: Int) -> [UInt8] { Array(seed[(index * 32)..<(index * 32 + 32)]) }
+        let rootKey = SigningKeyPair(seed: seedSlice(0))
+        let issuerKey = SigningKeyPair(seed: seedSlice(1))
+        let root = try CanaryPair.certificateContents(.root, nil, rootKey, serial: 1, at: now).signed(
+            by: rootKey)
+        var issuer = CanaryPair.certificateContents(.issuer, .host("drill"), issuerKey, serial: 2, at: now)
         issuer.names = [IdentityPattern(namespace: .any, name: .any)]
         let issuerCertificate = try issuer.signed(by: rootKey)
         let bundle = try TrustBundle(firstOf: CanaryPair.domain, roots: [root])
-        let names = try CanaryPair.names()
-        func canary(
+        let names = try CanaryPair.canaryWorkloadNames()
+        func makeCanary(
             _ name: WorkloadName, _ first: Int, _ configuration: WorkloadConfiguration,
             withdrawn: WorkloadConfiguration
         ) throws(CertificateError) -> Canary {
-            let signingKey = SigningKeyPair(seed: part(first))
-            let staticKey = X25519KeyPair(secret: part(first + 1))
-            guard let instance = InstanceID(Array(part(first + 2).prefix(16))),
-                let discoveryKey = DiscoveryKey(part(2))
+            let signingKey = SigningKeyPair(seed: seedSlice(first))
+            let staticKey = X25519KeyPair(secret: seedSlice(first + 1))
+            guard let instance = InstanceID(Array(seedSlice(first + 2).prefix(16))),
+                let discoveryKey = DiscoveryKey(seedSlice(2))
             else { throw .invalid(field: "instance") }
-            var leaf = CanaryPair.contents(
+            var leaf = CanaryPair.certificateContents(
                 .leaf, .workload(name), signingKey, serial: UInt64(first), at: now)
             leaf.instance = instance
             leaf.staticKey = staticKey.publicKey
@@ -58,11 +59,11 @@ package struct CanaryPair: Sendable {
                     staticKey: staticKey, signingKey: signingKey, policyHead: .initial(of: bundle.id),
                     discoveryKey: discoveryKey), configuration: configuration, withdrawn: withdrawn)
         }
-        caller = try canary(
+        caller = try makeCanary(
             names.caller, 3,
             CanaryPair.callerConfiguration(names, [CanaryPair.port.port, CanaryPair.otherPort]),
             withdrawn: CanaryPair.callerConfiguration(names, [CanaryPair.otherPort]))
-        callee = try canary(
+        callee = try makeCanary(
             names.callee, 6,
             CanaryPair.calleeConfiguration(names, [CanaryPair.port.port, CanaryPair.otherPort]),
             withdrawn: CanaryPair.calleeConfiguration(names, [CanaryPair.otherPort]))
@@ -70,7 +71,9 @@ package struct CanaryPair: Sendable {
 
     private static let domain = "drill"
 
-    private static func names() throws(CertificateError) -> (caller: WorkloadName, callee: WorkloadName) {
+    private static func canaryWorkloadNames() throws(CertificateError) -> (
+        caller: WorkloadName, callee: WorkloadName
+    ) {
         guard let caller = try? WorkloadName(namespace: domain, name: "canary-caller"),
             let callee = try? WorkloadName(namespace: domain, name: "canary-callee")
         else { throw .invalid(field: "subject") }
@@ -96,7 +99,7 @@ package struct CanaryPair: Sendable {
         return configuration
     }
 
-    private static func contents(
+    private static func certificateContents(
         _ kind: CertificateContents.Kind, _ subject: SPIFFEIdentity.Subject?, _ key: SigningKeyPair,
         serial: UInt64, at now: WallTime
     ) -> CertificateContents {

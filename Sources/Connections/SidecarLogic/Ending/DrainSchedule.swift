@@ -33,7 +33,7 @@ package struct DrainBacklog: Hashable, Sendable {
 }
 
 package struct DrainSchedule: Sendable {
-    package enum Cause: Hashable, Sendable {
+    package enum GiveUpReason: Hashable, Sendable {
         case stalled
         case limitReached
         /// The launcher has received a stop signal or has exited.
@@ -45,7 +45,7 @@ package struct DrainSchedule: Sendable {
     package enum Step: Hashable, Sendable {
         case wait(MonotonicTime.Duration)
         case done
-        case giveUp(Cause)
+        case giveUp(GiveUpReason)
     }
 
     private static let grace = MonotonicTime.Duration.seconds(1)
@@ -57,7 +57,7 @@ package struct DrainSchedule: Sendable {
     package let startedAt: MonotonicTime
     private var deadline: ProgressDeadline
     private var graceEnd: MonotonicTime
-    private var cutoff: (at: MonotonicTime, cause: Cause)?
+    private var cutoff: (at: MonotonicTime, cause: GiveUpReason)?
 
     /// Starts the schedule. `launcherWaits` is whether the launcher keeps waiting while the sidecar reports a backlog.
     package init(launcherWaits: Bool, at now: MonotonicTime) {
@@ -69,9 +69,9 @@ package struct DrainSchedule: Sendable {
 
     package mutating func interrupt() { cutoff = (startedAt + DrainSchedule.shortest, .interrupted) }
 
-    package mutating func step(_ backlog: DrainBacklog, at now: MonotonicTime) -> Step {
-        let cause: Cause? = cutoff.flatMap { now >= $0.at ? $0.cause : nil }
-        let expiry: ProgressDeadline.Expiry? = deadline.check(backlog.bytes, at: now)
+    package mutating func nextStep(_ backlog: DrainBacklog, at now: MonotonicTime) -> Step {
+        let cause: GiveUpReason? = cutoff.flatMap { now >= $0.at ? $0.cause : nil }
+        let expiry: ProgressDeadline.Expiry? = deadline.checkExpiry(remainingWork: backlog.bytes, at: now)
         if backlog.bytes > 0 {
             if let cause { return .giveUp(cause) }
             if let expiry { return .giveUp(expiry == .stalled ? .stalled : .limitReached) }
@@ -85,9 +85,9 @@ package struct DrainSchedule: Sendable {
     }
 }
 
-extension DrainSchedule.Cause {
+extension DrainSchedule.GiveUpReason {
     /// Returns the message for the user when the undelivered `backlog` is abandoned.
-    package func message(_ backlog: DrainBacklog) -> String {
+    package func undeliveredDataMessage(_ backlog: DrainBacklog) -> String {
         let reason: String =
             switch self {
             case .stalled: "nothing was read for \(Limits.drainStallTimeout.milliseconds / 1_000) s"

@@ -21,14 +21,14 @@ package struct ProgressDeadline: Sendable {
 
     /// Returns the deadline for delivering the data that precedes a reset. The deadline is short, because a blocked writer may be
     /// waiting for the reset.
-    package static func beforeReset(at now: MonotonicTime) -> ProgressDeadline {
+    package static func forDataBeforeReset(at now: MonotonicTime) -> ProgressDeadline {
         ProgressDeadline(stall: Limits.resetStallTimeout, limit: Limits.resetTimeout, at: now)
     }
 
     /// Returns why the wait has expired, or nil if it may continue.
     ///
     /// - Parameter mark: any measure of the remaining work. A change counts as progress.
-    package mutating func check(_ mark: Int, at now: MonotonicTime) -> Expiry? {
+    package mutating func checkExpiry(remainingWork mark: Int, at now: MonotonicTime) -> Expiry? {
         if mark != self.mark {
             self.mark = mark
             progressAt = now

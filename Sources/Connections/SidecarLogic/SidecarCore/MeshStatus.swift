@@ -11,7 +11,7 @@ package struct MeshStatus {
         package var link: LinkID
         package var state: String
         package var flows: Int
-        package var path = LinkPath.direct
+        package var path = SessionConnectionPath.direct
         package var obstacle: String?
     }
 
@@ -35,12 +35,12 @@ package struct MeshStatus {
         package var leftOut: String?
     }
 
-    package struct Call {
+    package struct CalleeStatus {
         package var instances: [CalleeInstance] = []
         package var target: WorkloadName
         package var address: IPAddress
         package var state: String
-        package var verdicts: [Verdicts.Port]
+        package var verdicts: [PortVerdicts.Port]
     }
 
     /// The signed policy in force.
@@ -61,7 +61,7 @@ package struct MeshStatus {
     }
 
     package var peers: [Peer]
-    package var calls: [Call]
+    package var calls: [CalleeStatus]
     package var flowCount: Int
     /// The status of the signed policy, or nil before the first certificate.
     package var policy: Policy?
@@ -71,8 +71,10 @@ extension SidecarCore {
     package var status: MeshStatus {
         MeshStatus(
             peers: links.keys.sorted().compactMap(peerStatus),
-            calls: callees.keys.sorted().filter { !isOwnReplicatedWorkload($0) || hasVerdicts($0) }.map(
-                callStatus),
+            calls: callees.keys.sorted().filter {
+                !isOwnReplicatedWorkload($0) || hasReceivedPortVerdicts($0)
+            }.map(
+                calleeStatus),
             flowCount: flows.count, policy: policyStatus)
     }
 
@@ -119,10 +121,10 @@ extension SidecarCore {
         }
     }
 
-    func callStatus(_ name: WorkloadName) -> MeshStatus.Call {
+    func calleeStatus(_ name: WorkloadName) -> MeshStatus.CalleeStatus {
         let callee = callees[name]
         let state: String =
-            if hasVerdicts(name) {
+            if hasReceivedPortVerdicts(name) {
                 "connected"
             } else if callee.map({ !$0.sessions.isEmpty || $0.providers.values.contains { $0.link != nil } })
                 == true
@@ -134,17 +136,17 @@ extension SidecarCore {
                 "not used yet"
             }
         return .init(
-            instances: instances(of: name),
+            instances: connectedInstanceStatuses(of: name),
             target: name, address: IPAddress(v4: callee?.address ?? 0), state: state,
-            verdicts: ports(of: name))
+            verdicts: mergedPortVerdicts(of: name))
     }
 
     /// Returns a record with current byte counts for each live flow, oldest first.
-    package func liveFlows(at now: Now) -> [FlowRecord] {
+    package func liveFlowRecords(at now: Now) -> [FlowRecord] {
         var copy = self
         copy.now = now
         copy.effects = []
-        for id in flows.keys.sorted() { copy.record(.open, flow: id, reason: nil) }
+        for id in flows.keys.sorted() { copy.emitFlowRecord(.open, flow: id, reason: nil) }
         return copy.effects.compactMap { effect in
             if case .record(let record) = effect { record } else { nil }
         }

@@ -9,7 +9,7 @@ package struct PeerView: Sendable {
     /// A port, and whether both ends currently allow connections to it.
     package struct Port: Hashable, Sendable {
         package let port: ServicePort
-        package let verdict: Verdicts.Verdict
+        package let verdict: PortVerdicts.Verdict
         package let rule: String
     }
 
@@ -22,13 +22,13 @@ package struct PeerView: Sendable {
         package let flowCount: Int
         /// Whether the peer has reported the same policy version (head) as this sidecar.
         package let isHeadEqual: Bool
-        package let path: LinkPath
+        package let path: SessionConnectionPath
         /// Why the session isn't a direct connection. Nil on the callee's side.
         package let obstacle: String?
     }
 
     /// An announced instance that has no session with this sidecar.
-    package struct Unconnected: Sendable {
+    package struct UnconnectedInstance: Sendable {
         package let instance: InstanceID
         package let version: String
         package let host: String?
@@ -45,7 +45,7 @@ package struct PeerView: Sendable {
     package let session: Session?
     /// The callee's connected and unconnected instances.
     package let instances: [MeshStatus.CalleeInstance]
-    package let unconnected: [Unconnected]
+    package let unconnected: [UnconnectedInstance]
     /// Whether initial discovery of the instances is over.
     package let isSettled: Bool
     /// The callee's ports and whether this workload may call each, or nil until the callee has sent its access decisions.
@@ -58,7 +58,7 @@ package struct PeerView: Sendable {
 
 extension SidecarCore {
     /// Returns this sidecar's view of a workload, or nil for its own workload.
-    package func view(of name: WorkloadName, at now: Now) -> PeerView? {
+    package func peerView(of name: WorkloadName, at now: Now) -> PeerView? {
         guard name != configuration.workload else { return nil }
         var asked = self
         asked.now = now
@@ -69,11 +69,12 @@ extension SidecarCore {
         let isStated = link.map { links[$0]?.verdicts != nil } == true && callee != nil
         return PeerView(
             isCalled: callee != nil,
-            state: callee == nil ? (link == nil ? "not connected" : "connected") : callStatus(name).state,
+            state: callee == nil ? (link == nil ? "not connected" : "connected") : calleeStatus(name).state,
             endpoints: (callee?.providers.values.flatMap(\.announcement.endpoints) ?? [])
                 .sorted { $0.description < $1.description },
-            session: link.flatMap { asked.session($0) },
-            instances: asked.instances(of: name), unconnected: asked.unconnectedInstances(of: name),
+            session: link.flatMap { asked.sessionStatus($0) },
+            instances: asked.connectedInstanceStatuses(of: name),
+            unconnected: asked.unconnectedInstances(of: name),
             isSettled: callee?.isSettled ?? true,
             outbound: isStated ? link.map { asked.outboundPorts(of: name, on: $0) } : nil,
             inbound: servedPorts.sorted().map { port in
@@ -85,7 +86,7 @@ extension SidecarCore {
             }, problem: callee?.problem)
     }
 
-    private func session(_ id: LinkID) -> PeerView.Session? {
+    private func sessionStatus(_ id: LinkID) -> PeerView.Session? {
         guard let link = links[id], let session = link.session else { return nil }
         return PeerView.Session(
             link: id, isInitiator: session.isInitiator, age: now.monotonic - link.establishedAt,

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func adopt(_ credential: Credential) {
+    mutating func adoptCredential(_ credential: Credential) {
         let isFirst = self.credential == nil
         let isOtherBundle = self.credential?.bundle != credential.bundle
         previousStaticKey = self.credential?.staticKey
@@ -15,7 +15,7 @@ extension SidecarCore {
         adoptMinimumPolicy(of: credential, isFirst: isFirst)
         updateEgressForRevocation()
         scheduleCertificateTimers()
-        if isOtherBundle { verifyPeers() }
+        if isOtherBundle { closeUntrustedSessions() }
         if isFirst {
             initializeAddresses(in: credential.bundle.id)
             setUpCallees()
@@ -25,17 +25,17 @@ extension SidecarCore {
             if wantsIPv6 { enableIPv6() }
             allowLiteralEgressAddresses()
         }
-        for name in callees.keys.sorted() { subscribe(to: name) }
+        for name in callees.keys.sorted() { subscribeToCallee(name) }
         subscribeToReplicas()
-        updateChannels()
+        updateChannelTopics()
         // Resubscribe after a trust bundle change, because hosts may have announced workloads under root certificates that
         // weren't known before.
-        if isOtherBundle, !isFirst { resubscribe() }
+        if isOtherBundle, !isFirst { resubscribeToAllTopics() }
         reauthorizeFlows()
-        register()
+        registerWithNode()
         sendAllVerdicts()
         for id in links.keys.sorted() { sendPolicyHeads(on: id) }
-        for name in callees.keys.sorted() { connect(name) }
+        for name in callees.keys.sorted() { connectToCallee(name) }
     }
 
     private mutating func initializeAddresses(in domain: TrustDomainID) {
@@ -54,16 +54,16 @@ extension SidecarCore {
 
     // MARK: Announcing
 
-    mutating func announce(at places: OwnEndpoints) {
+    mutating func announceEndpoints(_ places: OwnEndpoints) {
         let isElsewhere = !self.endpoints.addresses.isEmpty && self.endpoints.addresses != places.addresses
         self.endpoints = places
-        register()
+        registerWithNode()
         if isElsewhere { handleHostAddressChange() }
     }
 
     /// Registers this instance's certificates and announcements with the node, along with a signed withdrawal (tombstone) for the
     /// node to publish if this sidecar dies.
-    mutating func register() {
+    mutating func registerWithNode() {
         guard let credential, isNodeConnected, !isStopping else { return }
         announcedSequence += 1
         let tombstone = Tombstone(
@@ -71,7 +71,9 @@ extension SidecarCore {
         ).signed(by: credential.signingKey)
         effects.append(
             .register(
-                announcements: topicsToAnnounceOn.compactMap { announcement(on: $0, by: credential) },
+                announcements: topicsToAnnounceOn.compactMap {
+                    signedAnnouncement(onTopic: $0, signedBy: credential)
+                },
                 certificates: ([credential.certificate] + credential.chain).map(\.encoded),
                 tombstone: tombstone))
         timers.set(.announcement, at: now.monotonic + Limits.announcementRenewal)
@@ -88,7 +90,9 @@ extension SidecarCore {
             + (announcesChannels ? [TopicName.channels(configuration.workload.namespace)] : [])
     }
 
-    private mutating func announcement(on topic: String, by credential: Credential) -> [UInt8]? {
+    private mutating func signedAnnouncement(onTopic topic: String, signedBy credential: Credential)
+        -> [UInt8]?
+    {
         let left = now.wall.duration(until: credential.validUntil)
         guard left > .seconds(0) else { return nil }
         var announcement = Announcement(
@@ -99,7 +103,7 @@ extension SidecarCore {
             versions: Limits.wireVersions)
         announcement.set(relays: endpoints.relays)
         if topic == TopicName.channels(configuration.workload.namespace) {
-            announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
+            announcement.setSubscriptionDigests(for: configuration.subscribes, key: credential.discoveryKey)
         }
         if topic == TopicName.service(configuration.workload) { announcement.set(tag: statement?.tag) }
         announcement.set(zone: endpoints.zone)
@@ -123,7 +127,7 @@ extension SidecarCore {
     mutating func setReadiness(_ isReady: Bool) {
         guard isWithheld == isReady, !isDraining else { return }
         isWithheld = !isReady
-        register()
+        registerWithNode()
         sendAllVerdicts()
     }
 
@@ -136,16 +140,16 @@ extension SidecarCore {
                 effects.append(.answer(query, .serverFailure))
             }
         }
-        for id in flows.keys.sorted() { cut(id, .shutdown, notifyPeer: true) }
+        for id in flows.keys.sorted() { cutFlow(id, .shutdown, notifyPeer: true) }
         recordRepeatedRefusals()
-        if !isDraining { withdraw() }
+        if !isDraining { withdrawAnnouncements() }
         isStopping = true
         for name in callees.keys.sorted() { refreshListeners(of: name) }
-        for id in links.keys.sorted() { close(id, .shutdown) }
+        for id in links.keys.sorted() { closeSession(id, .shutdown) }
         effects.append(.stopped)
     }
 
-    mutating func withdraw() {
+    mutating func withdrawAnnouncements() {
         guard let credential, isNodeConnected else { return }
         let tombstone = Tombstone(
             certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence

@@ -29,37 +29,37 @@ extension SidecarCore {
         /// Start the HTTP process, and reply with its `state`.
         case start
         /// Set the route with this number, or remove it.
-        case route(Int, RequestRoute?)
+        case route(Int, RequestRoutingTable?)
         /// Pass the connection's bytes to the HTTP process.
         case connection(FlowHandle, route: Int)
     }
 
-    struct Balancing {
+    struct HTTPBalancingState {
         fileprivate var state: BalancerState = .unavailable
         var connections: [FlowHandle: Flow] = [:]
-        fileprivate var routes: [RouteKey: (number: Int, route: RequestRoute)] = [:]
+        fileprivate var routes: [RouteKey: (number: Int, route: RequestRoutingTable)] = [:]
         fileprivate var lastRoute: Int = 0
     }
 
     fileprivate struct RouteKey: Hashable {
         let workload: WorkloadName
         let port: ServicePort
-        let subset: Subset?
+        let subset: InstanceSubset?
 
         init(_ flow: Flow) { (workload, port, subset) = (flow.workload, flow.port, flow.route.subset) }
     }
 
-    mutating func handleBalancing(_ input: BalancingInput) {
+    mutating func handleBalancingInput(_ input: BalancingInput) {
         switch input {
         case .state(let state):
             balancing.state = state
             if state != .running { balancing.routes = [:] }
             for name in callees.keys.sorted() { routeWaitingFlows(for: name) }
         case .upstreamRequested(let id, let connection, let preferred):
-            openUpstream(id, for: connection, preferred: preferred)
-        case .summary(let summary, let route): add(summary, route: route)
+            openUpstreamFlow(id, for: connection, preferred: preferred)
+        case .summary(let summary, let route): recordRequestSummary(summary, route: route)
         case .requestExpired(let connection, let request, let reason):
-            recordExpiry(of: request, reason, on: connection)
+            recordRequestTimeout(of: request, reason, on: connection)
         }
     }
 
@@ -78,7 +78,8 @@ extension SidecarCore {
     /// flow was handed over or queued until the process starts.
     mutating func divertToBalancer(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
-            let verdict = verdict(flow.port, on: link), verdict.http != nil, !verdict.balancesByConnection,
+            let verdict = portVerdict(flow.port, on: link), verdict.http != nil,
+            !verdict.balancesByConnection,
             verdict.verdict == .allow, flow.publication.map({ $0.header == .none }) ?? true, !isDraining
         else { return false }
         guard balancing.state == .running else {
@@ -91,7 +92,7 @@ extension SidecarCore {
         if balancing.routes[key] == nil {
             balancing.lastRoute += 1
             balancing.routes[key] = (
-                balancing.lastRoute, RequestRoute(point: nextSplitPoint(of: flow.workload))
+                balancing.lastRoute, RequestRoutingTable(point: nextTrafficSplitPoint(of: flow.workload))
             )
         }
         updateRoute(key)
@@ -106,16 +107,16 @@ extension SidecarCore {
     /// Lets the flows that are waiting for the HTTP process continue without it. The launcher starts no process after the program
     /// has exited.
     mutating func stopAwaitingBalancer() {
-        if balancing.state == .starting { handleBalancing(.state(.unavailable)) }
+        if balancing.state == .starting { handleBalancingInput(.state(.unavailable)) }
     }
 
-    private mutating func openUpstream(_ id: FlowHandle, for connection: FlowHandle, preferred: LinkID?) {
+    private mutating func openUpstreamFlow(_ id: FlowHandle, for connection: FlowHandle, preferred: LinkID?) {
         guard !isStopping, var flow = balancing.connections[connection], let callee = callees[flow.workload]
         else {
             return effects.append(.cut(id, .policy))
         }
         (flow.since, flow.refusals, flow.refusal) = (now.monotonic, [], nil)
-        flow.route = FlowRoute(subset: flow.route.subset, connection: connection, preferred: preferred)
+        flow.route = FlowRoutingInfo(subset: flow.route.subset, connection: connection, preferred: preferred)
         // Fail the request immediately if the callee has no session and none is expected. A new connection would be refused too.
         guard
             !sessions(of: flow.workload, in: flow.route.subset).isEmpty
@@ -127,10 +128,10 @@ extension SidecarCore {
     }
 
     /// Returns the instance that the HTTP process has chosen, if it can take the flow.
-    mutating func preferredInstance(of flow: Flow) -> LinkID? {
+    mutating func preferredInstanceLink(of flow: Flow) -> LinkID? {
         guard let link = flow.route.preferred, !flow.refusals.contains(link),
             sessions(of: flow.workload, in: flow.route.subset).contains(link),
-            availability(flow.port, on: link) == .open
+            portAvailability(flow.port, on: link) == .open
         else { return nil }
         return link
     }
@@ -168,7 +169,7 @@ extension SidecarCore {
 
     private mutating func updateRoute(_ key: RouteKey) {
         guard let (number, old) = balancing.routes[key] else { return }
-        var route: RequestRoute = old
+        var route: RequestRoutingTable = old
         route.instances = sessions(of: key.workload, in: key.subset).compactMap {
             routeInstance(at: $0, key.port)
         }
@@ -182,29 +183,29 @@ extension SidecarCore {
         }
     }
 
-    private mutating func routeInstance(at id: LinkID, _ port: ServicePort) -> RequestRoute.Instance? {
-        let state: RequestRoute.State
-        switch availability(port, on: id) {
+    private mutating func routeInstance(at id: LinkID, _ port: ServicePort) -> RequestRoutingTable.Instance? {
+        let state: RequestRoutingTable.InstanceAvailability
+        switch portAvailability(port, on: id) {
         case nil, .denied?: return nil
-        case .down? where verdict(port, on: id)?.isStarting == true: return nil
+        case .down? where portVerdict(port, on: id)?.isStarting == true: return nil
         case .open?: state = .open
         case .starting?, .down?, .silent?:
             state = links[id]?.liveness.isUnresponsive == true ? .unresponsive : .closed
         }
-        return RequestRoute.Instance(
+        return RequestRoutingTable.Instance(
             link: id, state: state, locality: locality(of: id),
             version: links[id]?.peer?.subject.version ?? "")
     }
 
-    private mutating func add(_ summary: RequestSummary, route number: Int) {
+    private mutating func recordRequestSummary(_ summary: RequestSummary, route number: Int) {
         guard let key = balancing.routes.first(where: { $0.value.number == number })?.key,
             callees[key.workload]?.sessions.contains(summary.link) == true,
             let instance = links[summary.link]?.session?.certificate.instance
         else { return }
         updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
-            $0.add(summary, at: $1)
+            $0.addRequestSummary(summary, at: $1)
         }
         // Probe the peer. If its host has failed, requests on open flows would otherwise wait until the lease expires.
-        if summary.hasUnanswered { expectReply(of: summary.link) }
+        if summary.hasUnanswered { startAwaitingPeerReply(on: summary.link) }
     }
 }

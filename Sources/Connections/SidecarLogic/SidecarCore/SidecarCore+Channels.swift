@@ -29,7 +29,7 @@ extension SidecarCore {
         var refusedEpoch: DecisionEpoch?
     }
 
-    struct Channels {
+    struct PubSubState {
         var subscribers: [InstanceID: Subscriber] = [:]
         /// The topics on which subscribers are discovered, and the namespace of each.
         var topics: [TopicID: String] = [:]
@@ -53,7 +53,7 @@ extension SidecarCore {
     }
 
     /// Updates topics and subscribers after a change of the configuration or of this sidecar's certificate.
-    mutating func updateChannels() {
+    mutating func updateChannelTopics() {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
         for rule in configuration.publishes {
@@ -82,9 +82,9 @@ extension SidecarCore {
             if !configuration.subscribes.isEmpty, !announcesChannels {
                 log(.error, "cannot subscribe to other workloads' channels: mesh-node is too old")
             }
-            register()
+            registerWithNode()
         }
-        decideChannels()
+        connectToSubscribers()
     }
 
     mutating func subscribeToChannels() {
@@ -150,7 +150,7 @@ extension SidecarCore {
     private mutating func dropSubscriber(_ id: InstanceID) {
         let flow = channels.subscribers.removeValue(forKey: id)?.flow
         timers.remove(.subscriberRetry(id))
-        if let flow { cut(flow, .finished, notifyPeer: true) }
+        if let flow { cutFlow(flow, .finished, notifyPeer: true) }
         guard channels.hasOverflowed, isNodeConnected else { return }
         channels.hasOverflowed = false
         subscribeToChannels()
@@ -159,7 +159,7 @@ extension SidecarCore {
     // MARK: Publishing
 
     /// Tries to open a channel flow to each subscriber that has none. Call this when authorization inputs or sessions change.
-    mutating func decideChannels() {
+    mutating func connectToSubscribers() {
         guard !channels.subscribers.isEmpty else { return }
         let ids = channels.subscribers.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
         for id in ids { connect(subscriber: id) }
@@ -192,7 +192,7 @@ extension SidecarCore {
         guard now.monotonic < subscriber.provider.expiry else { return dropSubscriber(id) }
         let sessions = links.keys.filter { links[$0]?.session?.certificate.instance == id }.sorted()
         if let link = sessions.first(where: { links[$0]?.isRetired == false }) ?? sessions.first {
-            return openChannels(to: id, on: link)
+            return openChannelFlow(to: id, on: link)
         }
         guard subscriber.link.flatMap({ links[$0] }) == nil, !isOwnCertificateExpired else { return }
         // If this instance is already being dialled as a callee, wait for that session, and retry later in case the dial fails.
@@ -213,33 +213,33 @@ extension SidecarCore {
         var target = DialTarget(
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: workload,
             topic: announcement.topic, versions: announcement.versions)
-        target.relays = relays(of: provider, turn: channels.subscribers[id]?.failures ?? 0)
+        target.relays = relayEndpoints(for: provider, failedDials: channels.subscribers[id]?.failures ?? 0)
         target.relayTimeout = Limits.callTimeout
         effects.append(.dial(link, target))
     }
 
-    private mutating func openChannels(to id: InstanceID, on link: LinkID) {
+    private mutating func openChannelFlow(to id: InstanceID, on link: LinkID) {
         guard let peer = links[link]?.peer, peer.hasAgreed, !isBlockedByRecordQueue else { return }
         let decision = authorizer.mayPublish(to: peer, at: now)
         guard let permit = authorizer.permit(for: decision) else {
             markRefused(subscriber: id)
             scheduleRetry(subscriber: id, wasOpen: false, isRefused: true)
-            return recordRefusedChannels(decision, .outbound, on: link)
+            return recordRefusedChannelFlow(decision, .outbound, on: link)
         }
         channels.flowCount += 1
         let handle = FlowHandle(number: SidecarCore.firstChannelFlow + channels.flowCount)
         channels.subscribers[id]?.flow = handle
-        var flow = channelFlow(.outbound, with: peer.workload, on: link, permit)
+        var flow = makeChannelFlow(.outbound, with: peer.workload, on: link, permit)
         flow.rule = decision.rule
         flows[handle] = flow
         timers.set(.wait(handle), at: now.monotonic + Limits.flowWait)
-        effects.append(.openStream(handle, link, FlowOpen(port: .channels, sourcePort: 0), permit))
+        effects.append(.openStream(handle, link, FlowOpenRequest(port: .channels, sourcePort: 0), permit))
     }
 
     /// The base of the handle numbers for channel flows, which keeps them apart from the numbers that the I/O layer assigns.
     private static let firstChannelFlow: UInt64 = 1 << 62
 
-    private func channelFlow(
+    private func makeChannelFlow(
         _ direction: FlowDirection, with workload: WorkloadName, on link: LinkID, _ permit: FlowPermit
     ) -> Flow {
         let publisher = direction == .outbound ? configuration.workload : workload
@@ -280,23 +280,23 @@ extension SidecarCore {
     // MARK: Subscribing
 
     /// Authorizes a publisher's request to open a channel flow.
-    mutating func handlePublisherOpen(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID) {
+    mutating func handleChannelFlowRequest(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID) {
         guard let peer = links[link]?.peer else { return }
-        func refuse(_ reason: CloseReason) { effects.append(.send(link, .reset(stream, reason))) }
+        func resetStream(_ reason: CloseReason) { effects.append(.send(link, .reset(stream, reason))) }
         let others = links[link]?.flows.values.contains {
             flows[$0]?.port == .channels && flows[$0]?.direction == .inbound
         }
         guard others != true, flows.count < Limits.flowsMaximum, publisherCount < Limits.publishersMaximum
         else {
-            return refuse(.limit)
+            return resetStream(.limit)
         }
-        guard !isBlockedByRecordQueue else { return refuse(.unrecorded) }
+        guard !isBlockedByRecordQueue else { return resetStream(.unrecorded) }
         let decision = authorizer.mayReceive(from: peer, at: now)
         guard let permit = authorizer.permit(for: decision) else {
-            refuse(decision.reason)
-            return recordRefusedChannels(decision, .inbound, on: link)
+            resetStream(decision.reason)
+            return recordRefusedChannelFlow(decision, .inbound, on: link)
         }
-        var flow = channelFlow(.inbound, with: peer.workload, on: link, permit)
+        var flow = makeChannelFlow(.inbound, with: peer.workload, on: link, permit)
         flow.rule = decision.rule
         flow.stream = stream
         flow.id = flowID(of: stream, on: link)
@@ -311,11 +311,11 @@ extension SidecarCore {
         flows.values.count { $0.port == .channels && $0.direction == .inbound }
     }
 
-    private mutating func recordRefusedChannels(
+    private mutating func recordRefusedChannelFlow(
         _ decision: Decision, _ direction: FlowDirection, on link: LinkID
     ) {
         guard let workload = links[link]?.peer?.workload else { return }
-        record(
+        emitFlowRecord(
             .denied, direction: direction, port: VirtualAddressRange.statePort, workload: workload,
             link: link,
             flow: nil,
@@ -325,7 +325,7 @@ extension SidecarCore {
 
     // MARK: Authorization
 
-    func decideChannels(_ direction: FlowDirection, with peer: Authorizer.Peer) -> Decision {
+    func authorizeChannelFlow(_ direction: FlowDirection, with peer: Authorizer.Peer) -> Decision {
         direction == .outbound
             ? authorizer.mayPublish(to: peer, at: now) : authorizer.mayReceive(from: peer, at: now)
     }
@@ -334,7 +334,7 @@ extension SidecarCore {
     package var authorizesByChannelName: Bool { authorizer.policy?.hasChannelRules ?? false }
 
     /// Authorizes a message on a channel flow.
-    package func decide(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
+    package func authorizeMessage(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
         guard let flow = flows[id], let peer = flow.link.flatMap({ links[$0]?.peer }) else {
             return .deny("no session", .sessionLost)
         }
@@ -345,15 +345,18 @@ extension SidecarCore {
 
     /// Returns the flow record reporting that a subscriber is too slow and has started to miss messages.
     package func slowSubscriberRecord(on id: FlowHandle, at now: Now) -> FlowRecord? {
-        record(.refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
+        channelFlowRecord(
+            .refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
 
     /// Returns the record for a message that is denied, or would be if the policy weren't in audit mode.
-    package func record(of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now)
+    package func messageDenialRecord(
+        of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now
+    )
         -> FlowRecord?
     {
         let name = String(decoding: channel.prefix(Limits.channelPatternBytesMaximum), as: UTF8.self)
-        return record(
+        return channelFlowRecord(
             decision.isAllowed ? .minute : .refused, of: id, "channel \(name): \(decision.rule)",
             decision.isAllowed ? nil : decision.reason, at: now)
     }
@@ -361,7 +364,7 @@ extension SidecarCore {
     /// Returns a flow record for the channel flow `id` with the given rule and reason, without changing any state.
     ///
     /// - Parameter event: `.refused` for a refusal, or `.minute` for an interim record.
-    private func record(
+    private func channelFlowRecord(
         _ event: FlowRecord.Event, of id: FlowHandle, _ rule: String, _ reason: CloseReason?, at now: Now
     ) -> FlowRecord? {
         var copy = self
@@ -369,13 +372,13 @@ extension SidecarCore {
         copy.effects = []
         copy.flows[id]?.rule = rule
         if event == .refused { copy.flows[id]?.permit = nil }
-        copy.record(event, flow: id, reason: reason)
+        copy.emitFlowRecord(event, flow: id, reason: reason)
         guard case .record(let record)? = copy.effects.first else { return nil }
         return record
     }
 
     /// The progress of discovering and connecting to the subscribers that should receive the program's first messages.
-    package var subscriberDiscovery: CalleeDiscovery {
+    package var subscriberDiscovery: DiscoveryProgress {
         if configuration.publishes.isEmpty { return .complete }
         if channels.subscribers.isEmpty { return .unannounced }
         let isMeeting = channels.subscribers.values.contains { subscriber in

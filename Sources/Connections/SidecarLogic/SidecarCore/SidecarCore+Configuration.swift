@@ -11,19 +11,19 @@ extension SidecarCore {
         let announcedBefore = (self.configuration.serves, self.configuration.servesDetectedPorts)
         let wasServer = self.configuration.isServer
         let wasUnrecordable = isBlockedByRecordQueue
-        authorizer.adopt(configuration)
+        authorizer.setConfiguration(configuration)
         reauthorizeFlows()
         applyEgressRules(of: configuration)
-        if isBlockedByRecordQueue != wasUnrecordable { updateEgressForRecording() }
+        if isBlockedByRecordQueue != wasUnrecordable { applyRecordBackpressureToEgress() }
         removeUnconfiguredCallees()
-        sendChangedPortInterests()
+        sendChangedCalledPorts()
         setUpCallees()
         downPorts.formIntersection(servedPorts)
         startingPorts = startingPorts.filter { servedPorts.contains($0.key) }
         sendAllVerdicts()
-        if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { register() }
-        if !wasServer, certificateLacksServiceTopic { requestRenewal() }
-        updateChannels()
+        if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { registerWithNode() }
+        if !wasServer, certificateLacksServiceTopic { requestCertificateRenewal() }
+        updateChannelTopics()
         requestPortScan()
     }
 
@@ -38,7 +38,7 @@ extension SidecarCore {
         let interests = calledPorts
         for name in callees.keys.sorted() where interests[name] == nil {
             guard let callee = callees[name] else { continue }
-            for flow in callee.waiting { cut(flow, .policy, notifyPeer: false) }
+            for flow in callee.waiting { cutFlow(flow, .policy, notifyPeer: false) }
             for (address, ports) in listeners(of: callee) {
                 changeListeners(at: address, from: ports, to: [])
             }
@@ -57,7 +57,7 @@ extension SidecarCore {
             for subset in [nil] + callee.routes.subsets.keys.map(Optional.init) {
                 timers.remove(.successor(name, subset))
             }
-            releaseDials(to: callee)
+            releasePausedDials(to: callee)
             callees[name] = nil
             for link in callee.sessions + callee.providers.values.compactMap(\.link) {
                 closeLinkIfUnused(link)
@@ -69,10 +69,10 @@ extension SidecarCore {
     private mutating func closeLinkIfUnused(_ id: LinkID) {
         guard let link = links[id] else { return }
         let hasChannels = link.flows.values.contains { flows[$0]?.port == .channels }
-        if link.interest == nil, !hasChannels { close(id, .finished) }
+        if link.interest == nil, !hasChannels { closeSession(id, .finished) }
     }
 
-    private mutating func sendChangedPortInterests() {
+    private mutating func sendChangedCalledPorts() {
         for (name, interest) in calledPorts {
             guard let callee = callees[name], callee.interest != interest else { continue }
             callees[name]?.interest = interest

@@ -26,7 +26,7 @@ extension SidecarCore {
     /// Returns the relays to try in addition to an instance's own endpoints.
     ///
     /// - Parameter turn: the number of earlier failed dials, which selects the subset of hosts to try.
-    func relays(of provider: AnnouncedInstance, turn: UInt64) -> [Endpoint] {
+    func relayEndpoints(for provider: AnnouncedInstance, failedDials turn: UInt64) -> [Endpoint] {
         let named = provider.announcement.relays
         guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
         let others = detours.endpoints.filter { !provider.announcement.endpoints.contains($0) }
@@ -38,7 +38,7 @@ extension SidecarCore {
     // MARK: Replicas
 
     /// Notes that a message was sent to a replica, and redials the replica if it has been silent too long.
-    mutating func expectReply(of peer: InstanceID, on id: LinkID) {
+    mutating func noteMessageSentToReplica(_ peer: InstanceID, on id: LinkID) {
         guard let replica = replicas[peer], let since = links[id]?.stateAwaited else {
             links[id]?.stateAwaited = now.monotonic
             if isDomainStore { timers.set(.replicaProbe(id), at: now.monotonic + Limits.replicaProbeDelay) }
@@ -52,7 +52,7 @@ extension SidecarCore {
         dial(replica: peer)
     }
 
-    mutating func recordReply(of peer: InstanceID, on id: LinkID) {
+    mutating func recordReplicaReply(from peer: InstanceID, on id: LinkID) {
         links[id]?.stateAwaited = nil
         replicas[peer]?.parallelDials = 0
         if isDomainStore { timers.remove(.replicaProbe(id)) }
@@ -95,7 +95,8 @@ extension SidecarCore {
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey,
             workload: configuration.workload, topic: topic, versions: announcement.versions)
         if !isDirect {
-            target.relays = relays(of: replica.provider, turn: replica.failures &+ replica.parallelDials)
+            target.relays = relayEndpoints(
+                for: replica.provider, failedDials: replica.failures &+ replica.parallelDials)
             target.relayTimeout = Limits.callTimeout
         }
         effects.append(.dial(link, target))

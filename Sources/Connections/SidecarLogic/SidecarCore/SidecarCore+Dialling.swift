@@ -10,27 +10,27 @@ extension SidecarCore {
     mutating func startUsingCallee(_ name: WorkloadName) {
         guard callees[name] != nil else { return }
         callees[name]?.isWanted = true
-        subscribe(to: name)
-        connect(name)
+        subscribeToCallee(name)
+        connectToCallee(name)
     }
 
-    mutating func subscribe(to name: WorkloadName) {
+    mutating func subscribeToCallee(_ name: WorkloadName) {
         guard let callee = callees[name], callee.isWanted, callee.topic == nil, let credential else { return }
         let topic = TopicID(name: TopicName.service(name), key: credential.discoveryKey)
         callees[name]?.topic = topic
         if isNodeConnected { effects.append(.subscribe(topic)) }
     }
 
-    mutating func nodeConnected() {
+    mutating func handleNodeConnected() {
         isNodeConnected = true
-        register()
+        registerWithNode()
         sendPolicyHeadsToNode()
-        resubscribe()
+        resubscribeToAllTopics()
     }
 
     /// Subscribes to all topics again. The node then resends all announcements, so that those skipped earlier
     /// are reevaluated.
-    mutating func resubscribe() {
+    mutating func resubscribeToAllTopics() {
         guard isNodeConnected else { return }
         for name in callees.keys.sorted() {
             if let topic = callees[name]?.topic { effects.append(.subscribe(topic)) }
@@ -41,7 +41,7 @@ extension SidecarCore {
 
     /// Connects to a callee: reuses existing sessions, and dials each remaining instance that isn't already being dialled or in
     /// backoff.
-    mutating func connect(_ name: WorkloadName) {
+    mutating func connectToCallee(_ name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
         else {
             return
@@ -72,7 +72,7 @@ extension SidecarCore {
             topic: topic, versions: announcement.versions)
         target.instance = instance
         if !isDirect {
-            target.relays = relays(of: provider, turn: provider.failures)
+            target.relays = relayEndpoints(for: provider, failedDials: provider.failures)
             target.awaitsCall = canRequestCallback(provider)
             target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
             scheduleCallbackRequest(name, instance)
@@ -151,14 +151,15 @@ extension SidecarCore {
                     + announcement.remainingLifetime(under: verified.certificate, at: now.wall))
             if namespace != nil { return handleSubscriberAnnouncement(provider) }
             if isReplica { handleReplicaAnnouncement(provider) }
-            if let callee { addProvider(provider, of: name, callee.value) }
+            if let callee { addCalleeInstance(provider, of: name, callee.value) }
         } catch {
             log(.warning, "announcement refused: \(error)")
         }
     }
 
-    private mutating func addProvider(_ provider: AnnouncedInstance, of name: WorkloadName, _ callee: Callee)
-    {
+    private mutating func addCalleeInstance(
+        _ provider: AnnouncedInstance, of name: WorkloadName, _ callee: Callee
+    ) {
         let id = provider.announcement.instance
         guard id != instance else { return }
         guard let subject = provider.subject, !authorizer.isRevoked(subject) else {
@@ -179,8 +180,8 @@ extension SidecarCore {
         // Cancel the redial backoff if the instance has a new sidecar, because the earlier failures were its predecessor's.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { handleInstanceAddressChange(id, name) }
-        address(of: provider.announcement.tag, of: name)
-        connect(name)
+        assignPeerInstanceAddress(tag: provider.announcement.tag, workload: name)
+        connectToCallee(name)
         releaseReadyInstanceDials()
     }
 

@@ -27,7 +27,7 @@ extension SidecarCore {
     /// instance.
     mutating func startDraining() {
         guard !isDraining, !isStopping else { return }
-        withdraw()
+        withdrawAnnouncements()
         isDraining = true
         isWithheld = true
         stopAwaitingBalancer()
@@ -45,7 +45,7 @@ extension SidecarCore {
 
     /// Returns whether the config and the policy still allow the flow. An expired lease is ignored, because the peer may already
     /// have exited.
-    package mutating func allows(_ subject: FlowAuthorizationContext, at now: Now) -> Bool {
+    package mutating func isFlowStillAllowed(_ subject: FlowAuthorizationContext, at now: Now) -> Bool {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease
         switch subject.direction {

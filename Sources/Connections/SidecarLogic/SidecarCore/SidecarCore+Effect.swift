@@ -39,10 +39,10 @@ extension SidecarCore {
         case closeLink(LinkID, CloseReason)
         case send(LinkID, ControlFrame)
         /// Open a stream for the workload's flow and start copying; reply with `streamOpened`.
-        case openStream(FlowHandle, LinkID, FlowOpen, FlowPermit)
+        case openStream(FlowHandle, LinkID, FlowOpenRequest, FlowPermit)
         /// Open a stream but hold the flow's data back, so that another instance can be tried. Reply with
         /// `streamOpened` or `offerFailed`.
-        case offerStream(FlowHandle, LinkID, FlowOpen, FlowPermit)
+        case offerStream(FlowHandle, LinkID, FlowOpenRequest, FlowPermit)
         /// Start copying, because the instance has accepted the offered flow.
         case joinStream(FlowHandle)
         indirect case balancing(BalancingEffect)

@@ -12,17 +12,20 @@ extension SidecarCore {
     /// query gets no addresses, but still learns whether the name exists.
     mutating func handleExternalQuery(_ query: DNSQueryID, _ question: NameServiceQuery) {
         let host = question.name
-        if !egress.mayQueryRecords(host) { recordRefusal(name: question) }
+        if !egress.mayQueryNonAddressRecords(host) { recordRefusedExternalName(question) }
         switch question.kind {
         case .a, .aaaa:
             guard egress.mayResolve(host) else {
-                return effects.append(.answer(query, egress.mayQueryRecords(host) ? .noData : .nameError))
+                return effects.append(
+                    .answer(query, egress.mayQueryNonAddressRecords(host) ? .noData : .nameError))
             }
             let isFirst = egressNames.enqueueQuery(
-                host, EgressNames.Question(query: query, wantsV6: question.kind == .aaaa))
+                host, EgressLookupTable.WaitingDNSQuery(query: query, wantsV6: question.kind == .aaaa))
             if isFirst { effects.append(.lookUp(host)) }
         case .ptr, .other:
-            guard egress.mayQueryRecords(host) else { return effects.append(.answer(query, .nameError)) }
+            guard egress.mayQueryNonAddressRecords(host) else {
+                return effects.append(.answer(query, .nameError))
+            }
             effects.append(
                 .answer(query, question.isOrdinaryRecordType ? .relay(host, type: question.type) : .noData))
         }
@@ -34,8 +37,8 @@ extension SidecarCore {
     }
 
     /// Returns the answer to a reverse DNS query for an address outside the mesh.
-    func reverseAnswer(_ question: NameServiceQuery, about address: IPAddress) -> NameServiceAnswer {
-        let scopes: Set<AddressScope> = egress.reverseScopes(of: address, at: now.monotonic)
+    func reverseDNSAnswer(_ question: NameServiceQuery, about address: IPAddress) -> NameServiceAnswer {
+        let scopes: Set<AddressScope> = egress.reverseLookupScopes(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
         // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
         guard question.kind != .a, question.kind != .aaaa, question.isOrdinaryRecordType else {
@@ -51,9 +54,9 @@ extension SidecarCore {
     }
 
     /// Handles the host resolver's result. The allowlist is extended before the workload gets the address.
-    mutating func handleLookupResult(_ host: String, _ result: NameLookup) {
+    mutating func handleLookupResult(_ host: String, _ result: DNSLookupResult) {
         let (waiting, addresses) = egressNames.finishLookup(host, result)
-        egress.dropExpired(at: now.monotonic)
+        egress.dropExpiredGrants(at: now.monotonic)
         // Drop mesh addresses, so that the owner of an external name can't direct the program to a callee or to its state store.
         let outside: [IPAddress] = addresses.filter { !isInMesh($0) }
         let (usable, grants) = egress.applyResolvedAddresses(
@@ -62,15 +65,15 @@ extension SidecarCore {
             for range in grants { allowEgress(range, until: egress.grants[range]?.until) }
         }
         // Record a refusal for a single-label name that doesn't exist and isn't in `egress`. The program may have meant a workload.
-        if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
-            recordRefusal(name: NameServiceQuery(kind: .a, name: host))
+        if result == .noSuchName, !host.contains("."), !egress.isHostListed(host) {
+            recordRefusedExternalName(NameServiceQuery(kind: .a, name: host))
         }
         let inward = addresses.filter { !egress.allowsResolving(host, to: $0) }
-        if egress.isListed(host) {
+        if egress.isHostListed(host) {
             warnAboutInternalAddresses(host, inward)
         } else if egress.isPublic, usable.isEmpty {
             // Ignore loopback addresses and 0.0.0.0: DNS blocklists return them, and no `egress` entry could allow them.
-            recordRefusal(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
+            recordRefusedPrivateAddress(host, resolvedTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
         }
         for question in waiting {
             let answer: NameServiceAnswer =
@@ -79,11 +82,11 @@ extension SidecarCore {
                 case .noSuchName: .nameError
                 case .addresses where question.wantsV6: .noData
                 case .addresses(_, let aliases):
-                    egress.answer(for: host, addresses: outside, reachable: usable, aliases: aliases)
+                    egress.dnsAnswer(for: host, addresses: outside, reachable: usable, aliases: aliases)
                 }
             effects.append(.answer(question.query, answer))
         }
-        guard egress.isListed(host) else { return egressNames.forget(host) }
+        guard egress.isHostListed(host) else { return egressNames.forget(host) }
         let pause = result == .failure ? Limits.egressLookupRetry : Limits.egressLookupInterval
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
@@ -91,7 +94,7 @@ extension SidecarCore {
     /// Resolves a name listed in `egress` again, because the program may cache its address indefinitely.
     mutating func refreshEgressName(_ host: String) {
         guard !isStopping else { return }
-        guard egress.isListed(host) else { return egressNames.forget(host) }
+        guard egress.isHostListed(host) else { return egressNames.forget(host) }
         if egressNames.beginLookup(host) { effects.append(.lookUp(host)) }
     }
 
@@ -99,8 +102,8 @@ extension SidecarCore {
     /// already reported are skipped.
     private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
         for address in egressNames.updateRefusedAddresses(host, addresses) {
-            for ports in egress.ports(of: host) {
-                let advice = EgressPolicy.advice(host, leadsTo: address, ports)
+            for ports in egress.allowedPorts(of: host) {
+                let advice = EgressPolicy.internalAddressAdvice(host: host, resolvedTo: address, ports: ports)
                 log(.warning, "\(advice)")
                 recordEgress(
                     .denied, Endpoint(ownAddress ?? IPAddress(v4: 0), 0),
@@ -114,7 +117,7 @@ extension SidecarCore {
 
     /// Blocks new egress flows while they can't be recorded, and unblocks them afterwards. Open flows
     /// continue.
-    mutating func updateEgressForRecording() {
+    mutating func applyRecordBackpressureToEgress() {
         for range in egress.grants.keys.sorted() {
             allowEgress(range, until: isEgressAllowed ? egress.grants[range]?.until : now.monotonic)
         }
@@ -141,7 +144,7 @@ extension SidecarCore {
         if isEgressRevoked {
             for range in egress.ranges { revokeEgress(range) }
         } else {
-            updateEgressForRecording()
+            applyRecordBackpressureToEgress()
         }
     }
 
@@ -158,7 +161,7 @@ extension SidecarCore {
     mutating func applyEgressRules(of configuration: WorkloadConfiguration) {
         let old = egress
         egress = EgressPolicy(configuration)
-        egress.inherit(from: old)
+        egress.inheritFlowsAndGrants(from: old)
         // Add the new permissions before revoking the old ones, so that a flow survives if a different `egress` entry now allows it.
         allowLiteralEgressAddresses()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revokeEgress(range) }
@@ -214,7 +217,8 @@ extension SidecarCore {
                     isAllowed: isAllowed,
                     rule: rule
                         ?? (isAllowed
-                            ? egress.rule(for: destination) ?? "egress" : egress.denial(of: destination)),
+                            ? egress.ruleDescription(for: destination) ?? "egress"
+                            : egress.denialReason(for: destination)),
                     head: policyHead ?? credential.policyHead, decisionEpoch: decisionEpoch.number,
                     bytesSent: sent,
                     bytesReceived: received, durationMilliseconds: 0, reason: reason)))

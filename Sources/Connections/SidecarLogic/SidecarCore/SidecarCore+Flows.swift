@@ -34,11 +34,11 @@ extension SidecarCore {
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
         else {
-            return cut(id, .limit, notifyPeer: false)
+            return cutFlow(id, .limit, notifyPeer: false)
         }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
         if !isFullyConnected(name) { startUsingCallee(name) }
-        assignToInstance(id)
+        assignFlowToInstance(id)
     }
 
     /// Whether discovery is over and the callee has at least as many sessions as announced instances.
@@ -51,23 +51,23 @@ extension SidecarCore {
     mutating func startOutboundFlow(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
         let decision: Decision =
-            forwardingDenial(flow, on: link)
+            portRelayDenial(flow, on: link)
             ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
         flows.modifyValue(id) { ($0.link, $0.rule) = (link, decision.rule) }
-        guard !isBlockedByRecordQueue else { return cut(id, .unrecorded, notifyPeer: false) }
+        guard !isBlockedByRecordQueue else { return cutFlow(id, .unrecorded, notifyPeer: false) }
         guard let permit = authorizer.permit(for: decision) else {
-            return cut(id, decision.reason, notifyPeer: false)
+            return cutFlow(id, decision.reason, notifyPeer: false)
         }
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         trackFlowStart(id, link)
-        awaitAcceptance(of: id, flow.port)
+        startAcceptTimer(of: id, flow.port)
         // Start the answer timer even if the callee has only one instance. If that instance doesn't answer, an instance that
         // appears later is then preferred immediately.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
-        var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
+        var open = FlowOpenRequest(port: flow.port, sourcePort: flow.source.port)
         if flow.publication != nil, ingressPath(of: flow).isOutside { open.client = flow.source }
-        let isIdle = isIdle(link)
-        expectReply(of: link)
+        let isIdle = isSessionIdle(link)
+        startAwaitingPeerReply(on: link)
         guard isIdle || hasOtherInstances(flow.workload) else {
             return effects.append(.openStream(id, link, open, permit))
         }
@@ -77,12 +77,12 @@ extension SidecarCore {
 
     /// Sets the timeout for accepting a flow. A TCP flow waits as long as the kernel would for a program with a full backlog;
     /// lease expiry detects a dead session sooner.
-    private mutating func awaitAcceptance(of id: FlowHandle, _ port: ServicePort) {
+    private mutating func startAcceptTimer(of id: FlowHandle, _ port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
     }
 
-    mutating func streamOpened(_ id: FlowHandle, _ stream: StreamID) {
+    mutating func handleStreamOpened(_ id: FlowHandle, _ stream: StreamID) {
         guard let link = flows[id]?.link else { return }
         let name = flowID(of: stream, on: link)
         flows.modifyValue(id) { ($0.stream, $0.id) = (stream, name) }
@@ -105,16 +105,18 @@ extension SidecarCore {
         guard let id = links[link]?.flows[stream] else { return }
         flows.modifyValue(id) { $0.route.isReset = true }
         if flows[id]?.isOffered == true { return retryOnAnotherInstance(id, reason, notifyPeer: false) }
-        cut(id, reason, notifyPeer: false)
+        cutFlow(id, reason, notifyPeer: false)
     }
 
     // MARK: Inbound
 
-    mutating func handleInboundOpen(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpen) {
+    mutating func handleInboundOpen(
+        _ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpenRequest
+    ) {
         guard !isStopping, let peer = links[link]?.peer else {
             return effects.append(.send(link, .reset(stream, .shutdown)))
         }
-        if open.port == .channels { return handlePublisherOpen(id, link, stream) }
+        if open.port == .channels { return handleChannelFlowRequest(id, link, stream) }
         guard !isWithheld else {
             return effects.append(.send(link, .reset(stream, .workloadRefused)))
         }
@@ -127,13 +129,15 @@ extension SidecarCore {
         let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.permit(for: decision), let own = ownAddress,
             let (shared, isNew) = addresses?.assignAddress(toPeer: peer.workload)
-        else { return deny(stream, open, decision, on: link) }
+        else { return denyInboundFlow(stream, open, decision, on: link) }
         if isNew { persistAddresses() }
         if callers[peer.workload] == nil { callers[peer.workload] = shared }
-        let address: UInt32 = address(of: links[link]?.route.statement?.tag, of: peer.workload) ?? shared
+        let address: UInt32 =
+            assignPeerInstanceAddress(tag: links[link]?.route.statement?.tag, workload: peer.workload)
+            ?? shared
         let client = peer.workload == .gateway ? open.client : nil
         let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
-        closeStaleAssociation(source, open.port)
+        closeStaleUDPAssociation(source, open.port)
         var flow = Flow(
             direction: .inbound, workload: peer.workload, port: open.port, source: source,
             destination: Endpoint(own, open.port.port), phase: .opening, link: link, stream: stream,
@@ -142,7 +146,7 @@ extension SidecarCore {
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
         links.modifyValue(link) { $0.flows[stream] = id }
-        awaitAcceptance(of: id, open.port)
+        startAcceptTimer(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
             IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: address)), open.sourcePort)
@@ -150,17 +154,17 @@ extension SidecarCore {
     }
 
     /// Closes an inbound UDP association on a replaced session when its caller reuses the same source port on the new session.
-    private mutating func closeStaleAssociation(_ source: Endpoint, _ port: ServicePort) {
+    private mutating func closeStaleUDPAssociation(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
             flow.direction == .inbound && flow.source == source && flow.port == port
                 && flow.link.flatMap { links[$0]?.isRetired } == true
         }
-        if let former { cut(former.key, .sessionLost, notifyPeer: true) }
+        if let former { cutFlow(former.key, .sessionLost, notifyPeer: true) }
     }
 
-    private mutating func deny(
-        _ stream: StreamID, _ open: FlowOpen, _ decision: Decision, on link: LinkID
+    private mutating func denyInboundFlow(
+        _ stream: StreamID, _ open: FlowOpenRequest, _ decision: Decision, on link: LinkID
     ) {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
@@ -177,9 +181,9 @@ extension SidecarCore {
         markPortUp(flow.port)
     }
 
-    mutating func deliveryFailed(_ id: FlowHandle, _ reason: CloseReason) {
+    mutating func handleDeliveryFailure(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id], flow.phase == .opening else { return }
-        cut(id, reason, notifyPeer: true)
+        cutFlow(id, reason, notifyPeer: true)
         guard reason == .workloadRefused, downPorts.insert(flow.port).inserted else { return }
         startingPorts[flow.port] = nil
         timers.set(.probe(flow.port), at: now.monotonic + Limits.probeInterval)
@@ -189,7 +193,7 @@ extension SidecarCore {
     // MARK: Closed ports
 
     /// Whether the program refused the port, or hasn't opened it in time.
-    package func isDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
+    package func isPortDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
     /// Probes the ports that are down or starting and that a caller has asked about.
     mutating func probeClosedPorts() {
@@ -235,13 +239,13 @@ extension SidecarCore {
         flows.modifyValue(id) { $0.phase = .open }
         timers.remove(.wait(id))
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
-        record(.open, flow: id, reason: nil, isCounted: false)
+        emitFlowRecord(.open, flow: id, reason: nil, isCounted: false)
     }
 
     mutating func writeInterimFlowRecord(_ id: FlowHandle) {
         guard flows[id] != nil else { return }
         recordLatency(id)
-        record(.minute, flow: id, reason: nil)
+        emitFlowRecord(.minute, flow: id, reason: nil)
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
     }
 
@@ -259,7 +263,7 @@ extension SidecarCore {
     }
 
     /// Aborts a flow. No more data is transferred, and both workloads see a reset.
-    mutating func cut(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
+    mutating func cutFlow(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id] else { return cutBalancedConnection(id, reason) }
         flow.permit?.revoke()
         if reason.allowsDelivery {
@@ -273,20 +277,20 @@ extension SidecarCore {
         effects.append(.cut(id, reason))
     }
 
-    mutating func cutCalls(to name: WorkloadName, _ port: UInt16?) {
+    mutating func cutOutboundFlows(to name: WorkloadName, _ port: UInt16?) {
         let open = flowsAndBalancedConnections {
             $0.direction == .outbound && $0.workload == name && $0.port.port == port ?? $0.port.port
         }
-        for id in open.keys.sorted() { cut(id, .policy, notifyPeer: true) }
+        for id in open.keys.sorted() { cutFlow(id, .policy, notifyPeer: true) }
     }
 
     private mutating func recordAndRemoveFlow(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id] else { return }
         switch flow.phase {
-        case .open: record(.close, flow: id, reason: reason)
-        case .opening: record(.refused, flow: id, reason: reason)
+        case .open: emitFlowRecord(.close, flow: id, reason: reason)
+        case .opening: emitFlowRecord(.refused, flow: id, reason: reason)
         case .waiting:
-            record(.refused, flow: id, reason: reason)
+            emitFlowRecord(.refused, flow: id, reason: reason)
             callees[flow.workload]?.waiting.removeAll { $0 == id }
         }
         if flow.port == .channels { handleChannelFlowClosed(id, reason) }
@@ -310,11 +314,11 @@ extension SidecarCore {
         guard let peer = links[link]?.peer, peer.workload == workload else {
             return .deny("no session", .sessionLost)
         }
-        if port == .channels { return decideChannels(direction, with: peer) }
+        if port == .channels { return authorizeChannelFlow(direction, with: peer) }
         switch direction {
         case .inbound: return authorizer.mayAccept(peer, port: port, at: now)
         case .outbound:
-            guard let verdict = verdict(port, on: link) else {
+            guard let verdict = portVerdict(port, on: link) else {
                 return .deny("callee doesn't list this port")
             }
             switch verdict.verdict {
@@ -329,27 +333,27 @@ extension SidecarCore {
         IngressRoute(of: configuration, to: flow.workload, by: flow.publication)
     }
 
-    private func forwardingDenial(_ flow: Flow, on link: LinkID) -> Decision? {
+    private func portRelayDenial(_ flow: Flow, on link: LinkID) -> Decision? {
         guard let line = flow.publication, ingressPath(of: flow) == .forwarder,
-            let stated = verdict(flow.port, on: link),
+            let stated = portVerdict(flow.port, on: link),
             stated.verdict != .deny
         else { return nil }
-        return authorizer.refusal(toForward: line, to: stated, at: now)
+        return authorizer.outsideClientForwardingDenial(toForward: line, to: stated, at: now)
     }
 
     /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
     mutating func reauthorizeFlows() {
-        var decisions: [DecisionKey: Decision] = [:]
+        var decisions: [AuthorizationCacheKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []
         var rules: [FlowHandle: String] = [:]
         for (id, flow) in flows {
             guard let permit = flow.permit, let link = flow.link else { continue }
-            let key = DecisionKey(direction: flow.direction, port: flow.port, link: link)
+            let key = AuthorizationCacheKey(direction: flow.direction, port: flow.port, link: link)
             let shared = decisions[key] ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
             decisions[key] = shared
-            let decision: Decision = forwardingDenial(flow, on: link) ?? shared
+            let decision: Decision = portRelayDenial(flow, on: link) ?? shared
             if decision.isAllowed {
-                permit.confirm()
+                permit.revalidate()
                 if decision.rule != flow.rule { rules[id] = decision.rule }
             } else {
                 permit.revoke()
@@ -364,13 +368,13 @@ extension SidecarCore {
             if flows[id]?.isOffered == true {
                 retryOnAnotherInstance(id, reason, notifyPeer: true)
             } else {
-                cut(id, reason, notifyPeer: true)
+                cutFlow(id, reason, notifyPeer: true)
             }
         }
         reauthorizeReplicas()
     }
 
-    private struct DecisionKey: Hashable {
+    private struct AuthorizationCacheKey: Hashable {
         var direction: FlowDirection
         var port: ServicePort
         var link: LinkID

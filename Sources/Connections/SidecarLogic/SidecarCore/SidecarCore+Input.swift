@@ -45,7 +45,7 @@ extension SidecarCore {
         case wanted(WorkloadName)
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
-        indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
+        indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionPath = .direct)
         /// The I/O layer reports every connection attempt that finds no listener.
         case seesRefusedDials
         case dialRefused(RefusedConnection)
@@ -60,7 +60,7 @@ extension SidecarCore {
         /// A control frame other than `open` has arrived on a link.
         case frame(LinkID, ControlFrame)
         /// The peer requests a flow, to which the I/O layer has assigned a handle.
-        case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpen)
+        case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpenRequest)
         /// The I/O layer has opened this stream for an outbound flow.
         case streamOpened(FlowHandle, StreamID)
         /// The I/O layer could not open a stream for `offerStream`.
@@ -71,7 +71,7 @@ extension SidecarCore {
         /// The flow has closed in both directions, or one side reset it. The flow's permit holds the final byte counts.
         case flowEnded(FlowHandle, CloseReason)
         /// The result of `lookUp`.
-        case lookedUp(String, NameLookup)
+        case lookedUp(String, DNSLookupResult)
         /// The user-space stack opened or refused a flow to a destination outside the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
         /// The `egress` rules allow the flow, but the user-space stack has reached its flow limit.
@@ -93,7 +93,7 @@ extension SidecarCore {
         /// The answer to `Effect.sayWhenSeen`.
         case portsSeen(LinkID)
         /// Outside clients have connected, been refused or disconnected.
-        case cameToPortProxy([PortProxyReport])
+        case cameToPortProxy([OutsideClientReport])
         indirect case requestRefused(RefusedRequest, on: FlowHandle?)
         /// An HTTP request lost its authorization while its response was being sent.
         case requestRevoked(FlowHandle)

@@ -24,7 +24,8 @@ extension SidecarCore {
     /// Assigns and returns the virtual address of another instance. Returns nil if there is no tag, or if the address is taken.
     /// This instance's predecessor has the same tag as this instance, and therefore gets nil.
     @discardableResult
-    mutating func address(of tag: InstanceAddressTag?, of name: WorkloadName) -> UInt32? {
+    mutating func assignPeerInstanceAddress(tag: InstanceAddressTag?, workload name: WorkloadName) -> UInt32?
+    {
         guard let tag, let address = addresses?.assignAddress(to: name, instance: tag),
             address != ownInstanceAddress
         else { return nil }
@@ -35,14 +36,14 @@ extension SidecarCore {
     }
 
     /// Stores the peer's description of its instance, which it sends once per session, before any flows and verdicts.
-    mutating func receive(_ statement: InstanceAddressInfo, on id: LinkID) {
+    mutating func handleInstanceAddressInfo(_ statement: InstanceAddressInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
-        address(of: statement.tag, of: name)
+        assignPeerInstanceAddress(tag: statement.tag, workload: name)
     }
 
     /// Returns the tags of the callee's instances that accept flows or are expected to.
-    private func liveTags(of name: WorkloadName) -> [InstanceAddressTag] {
+    private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressTag] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: AnnouncedInstance] = callee.providers
         var tags: Set<InstanceAddressTag> = []
@@ -64,7 +65,7 @@ extension SidecarCore {
     private mutating func activateInstanceAddress(of tag: InstanceAddressTag, of name: WorkloadName)
         -> UInt32?
     {
-        guard let address = address(of: tag, of: name) else { return nil }
+        guard let address = assignPeerInstanceAddress(tag: tag, workload: name) else { return nil }
         startUsingSubset(.instance(tag), of: name)
         return address
     }
@@ -73,12 +74,13 @@ extension SidecarCore {
 
     /// Parses a DNS name as an instance name or an instance list, after it has matched no workload and no `egress` entry. Returns
     /// nil for an external name.
-    func instanceQuery(_ asked: String, _ query: DNSQueryID) -> (
-        name: WorkloadName, subject: PendingNameQuery.Subject
+    func parseInstanceDNSName(_ asked: String, _ query: DNSQueryID) -> (
+        name: WorkloadName, subject: PendingNameQuery.QueriedName
     )? {
         let namespace: String = configuration.workload.namespace
         if asked.hasPrefix(MeshDNSNames.listPrefix) {
-            let rest: String = fullName(String(asked.dropFirst(MeshDNSNames.listPrefix.count)), query)
+            let rest: String = expandShortDNSName(
+                String(asked.dropFirst(MeshDNSNames.listPrefix.count)), query)
             guard case .workload(let name) = MeshDNSNames.parse(rest, namespace: namespace),
                 isKnownWorkload(name)
             else {
@@ -101,8 +103,10 @@ extension SidecarCore {
 
     /// Returns the addresses of all instances: this one first, then the others in rotating order.
     mutating func instanceAddresses(of name: WorkloadName, _ query: DNSQueryID) -> [UInt32] {
-        let others: [UInt32] = liveTags(of: name).compactMap { activateInstanceAddress(of: $0, of: name) }
-        let first: Int = others.isEmpty ? 0 : rotationIndex(of: query, among: others.count)
+        let others: [UInt32] = liveInstanceTags(of: name).compactMap {
+            activateInstanceAddress(of: $0, of: name)
+        }
+        let first: Int = others.isEmpty ? 0 : roundRobinIndex(for: query, count: others.count)
         let own: UInt32? = name == configuration.workload ? ownInstanceAddress : nil
         return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
     }
@@ -122,7 +126,7 @@ extension SidecarCore {
     /// has the label 1.
     mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
-        let live: InstanceAddressTag? = liveTags(of: name).first { $0.label == label }
+        let live: InstanceAddressTag? = liveInstanceTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
             guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
             // Return the loopback address if the calling workload appeared at one. Programs often follow a reverse lookup with a
@@ -150,7 +154,7 @@ extension SidecarCore {
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { startUsingCallee(name) }
-        } else if !isConnectingToInstance(at: address) {
+        } else if !startConnectingToInstance(at: address) {
             return false
         }
         instanceDials[id] = address
@@ -160,7 +164,7 @@ extension SidecarCore {
 
     /// Starts connecting to the instance at this address. Returns true if the instance is announced but hasn't sent its per-port
     /// access decisions yet.
-    private mutating func isConnectingToInstance(at address: UInt32) -> Bool {
+    private mutating func startConnectingToInstance(at address: UInt32) -> Bool {
         guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
         else { return false }
         startUsingSubset(subset, of: name)
@@ -171,7 +175,7 @@ extension SidecarCore {
     /// Resumes the paused connection attempts that no longer need to wait. Called after an announcement or verdicts arrive.
     mutating func releaseReadyInstanceDials() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
-        where addresses?.workload(at: address) != nil && !isConnectingToInstance(at: address) {
+        where addresses?.workload(at: address) != nil && !startConnectingToInstance(at: address) {
             releaseInstanceDial(id)
         }
     }

@@ -6,14 +6,14 @@ import SidecarProtocol
 
 extension SidecarCore {
     /// Returns the status of the callee's connected instances. Each status has the highest latency and the summed counts of all ports.
-    func instances(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
+    func connectedInstanceStatuses(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
         guard let callee = callees[name] else { return [] }
         return callee.sessions.compactMap { id in
             guard let session = links[id]?.session, let instance = session.certificate.instance else {
                 return nil
             }
             let known = callee.routes.statistics.filter { $0.key.instance == instance }.map(\.value)
-            let pause = known.first { $0.isExcluded(at: now.monotonic) }?.pause
+            let pause = known.first { $0.isExcludedFromBalancing(at: now.monotonic) }?.pause
             return .init(
                 instance: instance, link: id, version: session.certificate.workloadVersion,
                 host: session.issuer.hostName, zone: zone(of: id), locality: locality(of: id),
@@ -24,7 +24,7 @@ extension SidecarCore {
     }
 
     /// Returns the callee's announced instances that have no session with this sidecar.
-    func unconnectedInstances(of name: WorkloadName) -> [PeerView.Unconnected] {
+    func unconnectedInstances(of name: WorkloadName) -> [PeerView.UnconnectedInstance] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
         return callee.providers.filter { !connected.contains($0.key) && now.monotonic < $0.value.expiry }
@@ -38,7 +38,7 @@ extension SidecarCore {
                     } else {
                         "isn't needed: \(connected.count) other instances are connected"
                     }
-                return PeerView.Unconnected(
+                return PeerView.UnconnectedInstance(
                     instance: instance, version: provider.certificate.workloadVersion, host: provider.host,
                     zone: provider.announcement.zone, why: why)
             }

@@ -33,16 +33,16 @@ extension SidecarCore {
         static func < (left: Availability, right: Availability) -> Bool { left.rawValue < right.rawValue }
     }
 
-    func verdict(_ port: ServicePort, on id: LinkID) -> Verdicts.Port? {
+    func portVerdict(_ port: ServicePort, on id: LinkID) -> PortVerdicts.Port? {
         links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
     /// Returns whether the instance on session `id` can accept a flow to `port`. Returns nil if the instance has sent no verdicts
     /// yet, or if the two ends have never agreed on a policy.
-    func availability(_ port: ServicePort, on id: LinkID) -> Availability? {
+    func portAvailability(_ port: ServicePort, on id: LinkID) -> Availability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
-        guard let stated = verdict(port, on: id),
+        guard let stated = portVerdict(port, on: id),
             authorizeFlow(.outbound, peer.workload, port, on: id).isAllowed
         else { return .denied }
         switch stated.verdict {
@@ -57,7 +57,7 @@ extension SidecarCore {
     private func bestInstance(for flow: Flow) -> (link: LinkID, availability: Availability)? {
         var best: (link: LinkID, availability: Availability)?
         for id in sessions(of: flow.workload, in: flow.route.subset) where !flow.refusals.contains(id) {
-            guard let availability = availability(flow.port, on: id) else { continue }
+            guard let availability = portAvailability(flow.port, on: id) else { continue }
             if availability == .open { return (id, availability) }
             if best.map({ availability < $0.availability }) ?? true { best = (id, availability) }
         }
@@ -76,10 +76,10 @@ extension SidecarCore {
     }
 
     /// Returns a callee's ports, each with the most permissive verdict (allow, down or deny) that any of its instances has sent.
-    func ports(of name: WorkloadName, in subset: Subset? = nil) -> [Verdicts.Port] {
+    func mergedPortVerdicts(of name: WorkloadName, in subset: InstanceSubset? = nil) -> [PortVerdicts.Port] {
         let spoken = sessions(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
         guard spoken.count > 1 else { return spoken.first ?? [] }
-        var best: [ServicePort: Verdicts.Port] = [:]
+        var best: [ServicePort: PortVerdicts.Port] = [:]
         for stated in spoken.joined() {
             if let known = best[stated.port], known.rank <= stated.rank { continue }
             best[stated.port] = stated
@@ -87,15 +87,15 @@ extension SidecarCore {
         return best.values.sorted { $0.port < $1.port }
     }
 
-    func hasVerdicts(_ name: WorkloadName) -> Bool {
+    func hasReceivedPortVerdicts(_ name: WorkloadName) -> Bool {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
     /// The progress of discovering peers, such as the callees for which `calls` lists no ports: finished, no instance announced
     /// yet, or connecting.
-    package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
+    package enum DiscoveryProgress: Comparable { case complete, unannounced, meeting }
 
-    package var calleeDiscovery: CalleeDiscovery {
+    package var calleeDiscovery: DiscoveryProgress {
         // Ignore this workload's own instances until one is announced, so that instances that start together don't wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
@@ -114,8 +114,8 @@ extension SidecarCore {
     // MARK: Waiting for instances
 
     /// Resumes the queries and flows that wait for a callee, unless a better instance may still respond.
-    mutating func resumeWaiters(_ name: WorkloadName) {
-        guard let callee = callees[name], hasVerdicts(name) else { return }
+    mutating func resumeWaitingQueriesAndFlows(_ name: WorkloadName) {
+        guard let callee = callees[name], hasReceivedPortVerdicts(name) else { return }
         if !callee.isSettled {
             if !isAwaitingVerdicts(callee) || areCalledPortsOpen(callee, name) {
                 callees[name]?.isSettled = true
@@ -124,26 +124,26 @@ extension SidecarCore {
                 timers.set(.discoveryGrace(name), at: now.monotonic + Limits.instanceGrace)
             }
         }
-        if callees[name]?.isSettled == true, !isStarting(name) { answerQueries(about: name) }
+        if callees[name]?.isSettled == true, !isCalleeStarting(name) { answerPendingNameQueries(about: name) }
         routeWaitingFlows(for: name)
     }
 
     /// Returns whether the callee has no open port yet and all of its allowed ports are starting. DNS queries for the callee can
     /// be delayed until a port opens.
-    func isStarting(_ name: WorkloadName) -> Bool {
+    func isCalleeStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
             !isOwnReplicatedWorkload(name)
         else {
             return false
         }
-        let allowed = ports(of: name).filter { $0.verdict == .allow }
+        let allowed = mergedPortVerdicts(of: name).filter { $0.verdict == .allow }
         return !allowed.isEmpty && allowed.allSatisfy(\.isStarting)
     }
 
     mutating func handleDiscoveryTimeout(_ name: WorkloadName) {
-        guard hasVerdicts(name) else { return }
+        guard hasReceivedPortVerdicts(name) else { return }
         callees[name]?.isSettled = true
-        if !isStarting(name) { answerQueries(about: name) }
+        if !isCalleeStarting(name) { answerPendingNameQueries(about: name) }
         routeWaitingFlows(for: name)
     }
 
@@ -151,7 +151,7 @@ extension SidecarCore {
     private func areCalledPortsOpen(_ callee: Callee, _ name: WorkloadName) -> Bool {
         // Return false if the callee has a traffic split, because splitting flows requires knowing all of its versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
-        let open = ports(of: name).filter { $0.verdict == .allow && !$0.isStarting }
+        let open = mergedPortVerdicts(of: name).filter { $0.verdict == .allow && !$0.isStarting }
         return numbers.allSatisfy { number in open.contains { $0.port.port == number } }
     }
 
@@ -159,17 +159,17 @@ extension SidecarCore {
 
     /// Tries again to route each flow that is waiting for the callee `name`.
     mutating func routeWaitingFlows(for name: WorkloadName) {
-        guard hasVerdicts(name) else { return }
+        guard hasReceivedPortVerdicts(name) else { return }
         let waiting = callees[name]?.waiting ?? []
         callees[name]?.waiting = []
-        for flow in waiting where flows[flow]?.phase == .waiting { assignToInstance(flow) }
+        for flow in waiting where flows[flow]?.phase == .waiting { assignFlowToInstance(flow) }
     }
 
-    mutating func assignToInstance(_ id: FlowHandle) {
+    mutating func assignFlowToInstance(_ id: FlowHandle) {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
-        let subset: Subset? = flow.route.subset
-        if isPortBeingReplaced(flow, of: callee), awaitsSuccessor(flow, best?.availability) {
+        let subset: InstanceSubset? = flow.route.subset
+        if isPortBeingReplaced(flow, of: callee), shouldWaitForReplacement(flow, best?.availability) {
             callees[flow.workload]?.waiting.append(id)
             return
         }
@@ -183,10 +183,10 @@ extension SidecarCore {
         if best == nil, let refusal = flow.refusal, !isAwaitingVerdicts(callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
         {
-            return cut(id, refusal, notifyPeer: false)
+            return cutFlow(id, refusal, notifyPeer: false)
         }
         if subset == .ownHost, callee.isSettled, !hasInstance(.ownHost, of: flow.workload) {
-            return cut(id, .unreachable, notifyPeer: false)
+            return cutFlow(id, .unreachable, notifyPeer: false)
         }
         callees[flow.workload]?.waiting.append(id)
     }
@@ -215,14 +215,14 @@ extension SidecarCore {
         flows[id]?.phase = .waiting
         flows[id]?.refusals.insert(link)
         flows[id]?.refusal = reason
-        assignToInstance(id)
+        assignFlowToInstance(id)
     }
 
     /// Handles a flow that wasn't accepted in time, and moves it if another instance is at least as
     /// available.
     mutating func handleAcceptTimeout(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
-        if availability(flow.port, on: link) == .open {
+        if portAvailability(flow.port, on: link) == .open {
             links[link]?.liveness.hasUnansweredFlow = true
             if hasOtherInstances(flow.workload) {
                 log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
@@ -233,19 +233,19 @@ extension SidecarCore {
         var elsewhere = flow
         elsewhere.refusals.insert(link)
         if let best = bestInstance(for: elsewhere),
-            best.availability <= availability(flow.port, on: link) ?? .denied
+            best.availability <= portAvailability(flow.port, on: link) ?? .denied
         {
             return retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
         }
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
     }
 
-    mutating func handleOfferFailure(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
+    mutating func handleStreamOfferFailure(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
         if flows[id]?.link == link { retryOnAnotherInstance(id, reason, notifyPeer: false) }
     }
 }
 
-extension Verdicts.Port {
+extension PortVerdicts.Port {
     /// The sort order of this verdict. When instances disagree about a port, the caller uses the verdict with the lowest rank.
     fileprivate var rank: Int {
         switch verdict {

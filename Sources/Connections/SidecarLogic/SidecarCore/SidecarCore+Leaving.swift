@@ -47,18 +47,19 @@ extension SidecarCore {
     // MARK: Replacement of a callee's instance
 
     /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
-    mutating func updateAwaitedPorts(of name: WorkloadName) {
+    mutating func updatePortsAwaitingReplacement(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let awaited: Set<ServicePort> = updatedAwaitedPorts(callee.awaited, of: name, in: nil)
+        let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(callee.awaited, of: name, in: nil)
         callees[name]?.awaited = awaited
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) where !subset.isVersion {
-            let awaited: Set<ServicePort> = updatedAwaitedPorts(route.awaited, of: name, in: subset)
+            let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(
+                route.awaited, of: name, in: subset)
             callees[name]?.routes.subsets[subset]?.awaited = awaited
         }
     }
 
-    private mutating func updatedAwaitedPorts(
-        _ before: Set<ServicePort>, of name: WorkloadName, in subset: Subset?
+    private mutating func recomputePortsAwaitingReplacement(
+        _ before: Set<ServicePort>, of name: WorkloadName, in subset: InstanceSubset?
     )
         -> Set<ServicePort>
     {
@@ -84,16 +85,17 @@ extension SidecarCore {
     }
 
     /// Returns whether a flow keeps waiting for a replacement instance, given the best availability among the current instances.
-    func awaitsSuccessor(_ flow: Flow, _ availability: Availability?) -> Bool {
+    func shouldWaitForReplacement(_ flow: Flow, _ availability: Availability?) -> Bool {
         switch availability {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
         // With port discovery, an instance doesn't list a port until its program opens it.
-        case .denied?: !ports(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
+        case .denied?:
+            !mergedPortVerdicts(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
         }
     }
 
-    mutating func handleReplacementTimeout(_ name: WorkloadName, _ subset: Subset?) {
+    mutating func handleReplacementTimeout(_ name: WorkloadName, _ subset: InstanceSubset?) {
         if let subset {
             callees[name]?.routes.subsets[subset]?.awaited = []
         } else {

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
+    mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: SessionConnectionPath) {
         guard !isStopping, let subject = PolicySubject(session.certificate, issuer: session.issuer),
             trustError(of: session) == nil
         else { return rejectSession(id, .untrusted) }
@@ -27,9 +27,9 @@ extension SidecarCore {
         link.path = path
         link.liveness.lastReceivedAt = now.monotonic
         link.initialAddresses.own = endpoints.addresses
-        if let (name, instance) = dialled ?? awaitedInstance(of: id) {
-            link.obstacle = directPathProblem(to: instance, of: name, path)
-            cancelAttempts(besides: id, to: instance, of: name)
+        if let (name, instance) = dialled ?? instanceExpectedToCallBack(on: id) {
+            link.obstacle = directPathFailureReason(to: instance, of: name, path)
+            cancelOtherConnectionAttempts(besides: id, to: instance, of: name)
         }
         timers.remove(.callbackTimeout(id))
         link.session = session
@@ -45,16 +45,16 @@ extension SidecarCore {
         schedulePeerExpiry(of: id)
         if let statement { effects.append(.send(id, .instance(statement))) }
         sendPolicyHeads(on: id)
-        sendBundleNumber(on: id)
+        sendTrustBundleSequence(on: id)
         if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
         log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
-        scheduleDirectPathRetry(than: id)
+        scheduleDirectPathRetry(for: id)
         if let rival, isBetterPath(path, than: rival) {
             retireSession(rival, inFavourOf: id, or: rival)
-        } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
+        } else if let rival, isOlderSessionPresumedDead(rival), links[rival]?.replicaPermit != nil {
             // Keep the old session open, so that replication continues on it until the new session is authorized.
             retireSession(rival, inFavourOf: id, or: rival)
-        } else if let rival, isAbandoned(rival) {
+        } else if let rival, isOlderSessionPresumedDead(rival) {
             failOver(rival, to: id)
         } else if let rival {
             retireSession(sessionToRetire(between: id, and: rival), inFavourOf: id, or: rival)
@@ -75,7 +75,7 @@ extension SidecarCore {
 
     /// Returns whether the older of two sessions with one instance is presumed dead. It is if it doesn't respond, or is too old
     /// to be the result of simultaneous dials.
-    private func isAbandoned(_ rival: LinkID) -> Bool {
+    private func isOlderSessionPresumedDead(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
     }
@@ -87,10 +87,10 @@ extension SidecarCore {
             return new
         }
         if isBetterPath(links[old]?.path ?? .direct, than: new) { return new }
-        func dialler(_ session: SessionPeer) -> [UInt8] {
+        func initiatorPublicKey(_ session: SessionPeer) -> [UInt8] {
             session.isInitiator ? credential.staticKey.publicKey.bytes : session.staticKey.bytes
         }
-        return dialler(first).lexicographicallyPrecedes(dialler(second)) ? new : old
+        return initiatorPublicKey(first).lexicographicallyPrecedes(initiatorPublicKey(second)) ? new : old
     }
 
     /// Stops opening flows on `loser`, and closes that session once it has no flows. Open flows continue, and the peer may open
@@ -107,7 +107,7 @@ extension SidecarCore {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let reported = links[old]?.verdicts
         if links[new]?.verdicts == nil { links[new]?.verdicts = reported }
-        if let statement = links[old]?.route.statement { receive(statement, on: new) }
+        if let statement = links[old]?.route.statement { handleInstanceAddressInfo(statement, on: new) }
         if let index = callee.sessions.firstIndex(of: old) {
             if callee.sessions.contains(new) {
                 callees[name]?.sessions.remove(at: index)
@@ -123,39 +123,39 @@ extension SidecarCore {
         guard link.flows.isEmpty else {
             return timers.set(.retirement(id), at: now.monotonic + Limits.simultaneousDial)
         }
-        close(id, .duplicate)
+        closeSession(id, .duplicate)
     }
 
     /// Refuses a session before it is in use.
     private mutating func rejectSession(_ id: LinkID, _ reason: CloseReason) {
         effects.append(.closeLink(id, reason))
         let dialled = dialledInstance(of: id)
-        forgetReplica(on: id)
+        handleReplicaLinkClosed(id)
         links[id] = nil
         clearPendingDial(id, dialled)
         guard let dialled else { return }
         scheduleRedial(dialled.name, dialled.instance)
-        resumeWaiters(dialled.name)
+        resumeWaitingQueriesAndFlows(dialled.name)
     }
 
     /// Makes a session available for flows to `name`.
     mutating func useSession(_ id: LinkID, for name: WorkloadName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
-        address(of: links[id]?.route.statement?.tag, of: name)
+        assignPeerInstanceAddress(tag: links[id]?.route.statement?.tag, workload: name)
         callees[name]?.problem = nil
         callees[name]?.isWanted = true
-        sendCallInterest(id, to: name)
+        sendCalledPorts(on: id, to: name)
     }
 
     mutating func handleLinkRenewed(_ id: LinkID, _ session: SessionPeer) {
         guard links[id]?.peer != nil else { return }
-        guard trustError(of: session) == nil else { return close(id, .untrusted) }
+        guard trustError(of: session) == nil else { return closeSession(id, .untrusted) }
         links[id]?.session = session
         links[id]?.peer?.notAfter = session.notAfter
         if let subject = PolicySubject(session.certificate, issuer: session.issuer) {
             links[id]?.peer?.subject = subject
-            if authorizer.isRevoked(subject) { return close(id, .revocation) }
+            if authorizer.isRevoked(subject) { return closeSession(id, .revocation) }
         }
         schedulePeerExpiry(of: id)
         authorizer.invalidatePermits()
@@ -165,7 +165,7 @@ extension SidecarCore {
     mutating func handleLinkClosed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
         guard let link = links[id] else { return }
         let name = dialledInstance(of: id)?.name ?? link.peer?.workload
-        let failures = dialFailures(before: id)
+        let failures = earlierDialFailureCount(for: id)
         // A vanished peer is redialled while it is announced, so log only the 1st, 2nd, 4th, 8th … failure.
         if failures & (failures &+ 1) == 0 {
             let times = failures == 0 ? "" : " (\(failures + 1) consecutive failures)"
@@ -187,7 +187,7 @@ extension SidecarCore {
     }
 
     /// The number of earlier failed dials to the same instance; 0 for an established session.
-    private func dialFailures(before id: LinkID) -> UInt64 {
+    private func earlierDialFailureCount(for id: LinkID) -> UInt64 {
         switch links[id]?.phase {
         case .dialling(let name, let instance)?: callees[name]?.providers[instance]?.failures ?? 0
         case .diallingReplica(let instance)?: replicas[instance]?.failures ?? 0
@@ -197,7 +197,7 @@ extension SidecarCore {
     }
 
     /// Closes a session and its flows. `closeLink` sends the GOODBYE frame.
-    mutating func close(_ id: LinkID, _ reason: CloseReason) {
+    mutating func closeSession(_ id: LinkID, _ reason: CloseReason) {
         removeSession(id, reason == .duplicate ? .sessionLost : reason)
         effects.append(.closeLink(id, reason))
     }
@@ -206,8 +206,8 @@ extension SidecarCore {
         guard let link = links[id] else { return }
         let carried = link.flows.values.sorted()
         let offered = carried.filter { flows[$0]?.isOffered == true }
-        for flow in carried where flows[flow]?.isOffered != true { cut(flow, reason, notifyPeer: false) }
-        forgetReplica(on: id)
+        for flow in carried where flows[flow]?.isOffered != true { cutFlow(flow, reason, notifyPeer: false) }
+        handleReplicaLinkClosed(id)
         let dialled = dialledInstance(of: id)
         links[id] = nil
         for timer in [Timer.lease(id), .headDue(id), .peerExpiry(id), .retirement(id)] {
@@ -217,21 +217,21 @@ extension SidecarCore {
         timers.remove(.callbackTimeout(id))
         timers.remove(.livenessProbe(id))
         reactivateRetiredSession(insteadOf: link)
-        removePolicyPeer(.link(id))
+        removePolicySource(.link(id))
         clearPendingDial(id, dialled)
         if let dialled { scheduleRedial(dialled.name, dialled.instance) }
         if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
             callees[name]?.sessions.removeAll { $0 == id }
-            updateAwaitedPorts(of: name)
-            stopAwaitingReply(from: id, name)
-            if !hasVerdicts(name) { callees[name]?.isSettled = false }
+            updatePortsAwaitingReplacement(of: name)
+            stopAwaitingPortQueryReply(from: id, name)
+            if !hasReceivedPortVerdicts(name) { callees[name]?.isSettled = false }
             if let instance = link.session?.certificate.instance { scheduleRedial(name, instance) }
             refreshListeners(of: name)
-            connect(name)
+            connectToCallee(name)
         }
         // Move each flow that has sent no data yet to another instance, or queue it for the next session.
         for flow in offered { retryOnAnotherInstance(flow, reason, notifyPeer: false) }
-        if let name = dialled?.name ?? link.peer?.workload { resumeWaiters(name) }
+        if let name = dialled?.name ?? link.peer?.workload { resumeWaitingQueriesAndFlows(name) }
         reauthorizeReplicas()
     }
 
@@ -244,13 +244,13 @@ extension SidecarCore {
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
 
-    private mutating func receive(_ head: PolicyHead, on id: LinkID) {
+    private mutating func handlePeerPolicyHead(_ head: PolicyHead, on id: LinkID) {
         links[id]?.peer?.head = head
         links[id]?.peer?.statedAt = now.monotonic
-        renewLeaseIfAgreed(on: head, statedAt: now.monotonic, on: id)
+        renewLeaseIfPoliciesMatch(on: head, statedAt: now.monotonic, on: id)
         handlePolicyHead(head, by: .link(id))
         reauthorizeReplicas(afterHeadOn: id)
-        if let name = links[id]?.peer?.workload { resumeWaiters(name) }
+        if let name = links[id]?.peer?.workload { resumeWaitingQueriesAndFlows(name) }
     }
 
     mutating func handleLeaseExpiry(_ id: LinkID) {
@@ -260,7 +260,7 @@ extension SidecarCore {
             "session with \(link.peer?.workload.description ?? "a peer") closed: "
                 + "lease expired before the peer reported a matching policy"
         )
-        close(id, .lease)
+        closeSession(id, .lease)
     }
 
     // MARK: Frames
@@ -269,18 +269,18 @@ extension SidecarCore {
         guard links[id]?.peer != nil else { return }
         recordActivity(from: id)
         switch frame {
-        case .head(let head): receive(head, on: id)
-        case .policy(.head(let head)): receive(head, on: id)
+        case .head(let head): handlePeerPolicyHead(head, on: id)
+        case .policy(.head(let head)): handlePeerPolicyHead(head, on: id)
         case .policy(let message): handlePolicyMessage(message, from: .link(id))
-        case .instance(let statement): receive(statement, on: id)
+        case .instance(let statement): handleInstanceAddressInfo(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // Ignore these frames, because the link layer handles them itself, like datagrams.
         case .port, .socket, .account, .borrows, .finishesStreams: break
-        case .calls(let interest): handleCallInterest(interest, nil, by: id)
-        case .ask(let interest, let question): handleCallInterest(interest, question, by: id)
+        case .calls(let interest): handleCalledPorts(interest, queryNumber: nil, on: id)
+        case .ask(let interest, let question): handleCalledPorts(interest, queryNumber: question, on: id)
         case .verdicts(let verdicts):
-            if isDomainStore, let peer = replica(at: id) { recordReply(of: peer, on: id) }
-            receive(verdicts, on: id)
+            if isDomainStore, let peer = replicaID(on: id) { recordReplicaReply(from: peer, on: id) }
+            handlePortVerdicts(verdicts, on: id)
         case .accepted(let stream): handleStreamAccepted(stream, on: id)
         case .reset(let stream, let reason): handlePeerReset(stream, reason, on: id)
         case .goodbye(let reason):
@@ -292,9 +292,11 @@ extension SidecarCore {
 
     // MARK: Sending port verdicts to callers
 
-    private mutating func handleCallInterest(_ interest: CalledPorts, _ question: UInt64?, by id: LinkID) {
+    private mutating func handleCalledPorts(
+        _ interest: CalledPorts, queryNumber question: UInt64?, on id: LinkID
+    ) {
         links[id]?.interest = interest
-        assignCallerNumber(id)
+        assignCallerSequenceNumber(id)
         links[id]?.sentVerdicts = nil
         if let question, question > 0 || links[id]?.question == nil {
             links[id]?.question = Link.PortQuery(number: question)
@@ -318,8 +320,8 @@ extension SidecarCore {
         let ports = portsRequested(by: interest).map { port in
             let decision = authorizer.mayServe(peer, port: port, at: now)
             let isDown = isWithheld || isLeaving || downPorts.contains(port)
-            let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
-            var stated = Verdicts.Port(
+            let verdict: PortVerdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
+            var stated = PortVerdicts.Port(
                 port: port, verdict: verdict, rule: decision.rule,
                 isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving,
                 http: verdict == .deny ? nil : configuration.httpProtocol(of: port))
@@ -327,18 +329,18 @@ extension SidecarCore {
             stated.balancesByConnection = stated.http != nil && configuration.balancesByConnection(port)
             return stated
         }
-        let load = load(reportedOn: link)
+        let load = ownLoadReport(for: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
                 || load.differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
-        let verdicts = Verdicts(
+        let verdicts = PortVerdicts(
             head: head, decisionEpoch: decisionEpoch.number, ports: ports, load: load, question: question)
         links[id]?.sentVerdicts = verdicts
         if question != nil { links[id]?.question = nil }
         for port in ports where port.verdict == .deny {
-            recordDenied(port.port, rule: port.rule, on: id, .inbound, epoch: verdicts.decisionEpoch)
+            recordDeniedPort(port.port, rule: port.rule, on: id, .inbound, epoch: verdicts.decisionEpoch)
         }
         effects.append(.send(id, .verdicts(verdicts)))
     }
@@ -360,24 +362,24 @@ extension SidecarCore {
 
     // MARK: Receiving port verdicts from callees
 
-    private mutating func receive(_ verdicts: Verdicts, on id: LinkID) {
+    private mutating func handlePortVerdicts(_ verdicts: PortVerdicts, on id: LinkID) {
         guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
             callee.sessions.contains(id)
         else { return }
         let lost = Set((link.verdicts?.ports ?? []).filter { $0.verdict != .deny }.map(\.port))
         links[id]?.verdicts = verdicts
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
-        receive(verdicts.load, on: id)
-        let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
+        handleLoadReport(verdicts.load, on: id)
+        let open = mergedPortVerdicts(of: name).filter { $0.verdict != .deny }.map(\.port)
         // Record denied ports here only if the I/O layer can't report refused connections. Otherwise, a port is recorded when the
         // program tries to connect to it.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
             && !seesRefusedDials
         {
-            recordDenied(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
+            recordDeniedPort(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
         }
-        updateAwaitedPorts(of: name)
+        updatePortsAwaitingReplacement(of: name)
         refreshListeners(of: name)
         let stillOpen = Set(verdicts.ports.filter { $0.verdict != .deny }.map(\.port))
         if !lost.isSubset(of: stillOpen) {
@@ -387,12 +389,12 @@ extension SidecarCore {
         handlePortQueryReply(verdicts.question, by: id, name)
         releaseReadyInstanceDials()
         // Dial further instances, because an instance that allows no port doesn't count toward the session limit.
-        if allowsNoPorts(id) { connect(name) }
-        resumeWaiters(name)
+        if allowsNoPorts(id) { connectToCallee(name) }
+        resumeWaitingQueriesAndFlows(name)
     }
 
     /// Writes one record per denied port, session and decision epoch.
-    private mutating func recordDenied(
+    private mutating func recordDeniedPort(
         _ port: ServicePort, rule: String, on id: LinkID, _ direction: FlowDirection, epoch: UInt64
     ) {
         guard var link = links[id], let peer = link.peer?.workload else { return }
@@ -408,7 +410,7 @@ extension SidecarCore {
         let other = addresses?.address(of: peer).map {
             Endpoint(IPAddress(v4: $0), direction == .outbound ? port.port : 0)
         }
-        record(
+        emitFlowRecord(
             .denied, direction: direction, port: port, workload: peer, link: id, flow: nil,
             source: direction == .outbound ? own : other,
             destination: direction == .outbound ? other : own, rule: rule, isAllowed: false,

@@ -18,7 +18,7 @@ import Workloads
 
 extension SidecarCore {
     /// The liveness state of a session.
-    struct Liveness {
+    struct SessionLiveness {
         var lastReceivedAt = MonotonicTime(nanoseconds: 0)
         /// When the wait for a reply started, or nil if none is expected.
         var awaitedSince: MonotonicTime?
@@ -40,32 +40,32 @@ extension SidecarCore {
     }
 
     /// The addresses of both ends when a session began.
-    struct InitialAddresses {
+    struct AddressesAtSessionStart {
         var own: Set<IPAddress> = []
         /// The peer's announced addresses. Empty for an inbound session.
         var theirs: Set<IPAddress> = []
     }
 
     /// Returns whether the session has been silent for so long that a new flow must hold back its data until the peer accepts the flow.
-    func isIdle(_ id: LinkID) -> Bool {
+    func isSessionIdle(_ id: LinkID) -> Bool {
         guard let liveness = links[id]?.liveness else { return false }
         return liveness.isUnresponsive
             || now.monotonic - liveness.lastReceivedAt > Limits.sessionIdleThreshold
     }
 
     mutating func recordActivity(from id: LinkID) {
-        links.modifyValue(id) { [now] in $0.liveness = Liveness(lastReceivedAt: now.monotonic) }
+        links.modifyValue(id) { [now] in $0.liveness = SessionLiveness(lastReceivedAt: now.monotonic) }
     }
 
     /// Starts waiting for a reply, because a flow is opening on the session.
-    mutating func expectReply(of id: LinkID) {
+    mutating func startAwaitingPeerReply(on id: LinkID) {
         guard links[id]?.liveness.awaitedSince == nil else { return }
-        if isIdle(id) { return sendLivenessProbe(of: id) }
+        if isSessionIdle(id) { return sendLivenessProbe(on: id) }
         links.modifyValue(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
         timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeDelay)
     }
 
-    private mutating func sendLivenessProbe(of id: LinkID) {
+    private mutating func sendLivenessProbe(on id: LinkID) {
         guard let link = links[id], !link.liveness.isAsked, let name = link.peer?.workload,
             let callee = callees[name]
         else { return }
@@ -83,7 +83,7 @@ extension SidecarCore {
         guard link.liveness.isAsked else {
             // The timer may have been set for an earlier flow, so check the deadline again before probing.
             let due = since + Limits.livenessProbeDelay
-            return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(of: id)
+            return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(on: id)
         }
         // Extend the wait while data is moving, because the reply may be queued behind the data. Sent data may just be filling
         // kernel buffers, so it extends the wait a limited number of times. A peer of an earlier release gets more extensions,
@@ -118,11 +118,11 @@ extension SidecarCore {
         if link.isRetired {
             // The session was already unresponsive, and the grace period from `failOver` has expired.
             if link.liveness.isUnresponsive { cutOpeningFlows(on: link) }
-            return closeIfPathIsGone(id)
+            return closeSessionIfAddressesChanged(id)
         }
         log(.info, "session with \(name) is not responding; reconnecting")
         timers.remove(.redial(name, instance))
-        connect(name)
+        connectToCallee(name)
     }
 
     // MARK: Failover
@@ -137,37 +137,39 @@ extension SidecarCore {
                 retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
             } else if flow.port.protocol == .udp {
                 // Close UDP flows. The next datagram creates a new association.
-                cut(id, .sessionLost, notifyPeer: true)
+                cutFlow(id, .sessionLost, notifyPeer: true)
             }
         }
         // Allow a grace period. A peer that was only paused replies on both sessions, in either order.
         timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
-        closeIfPathIsGone(old)
+        closeSessionIfAddressesChanged(old)
     }
 
     /// Cuts the flows that are still opening. Their programs can reconnect over the newer session.
     private mutating func cutOpeningFlows(on link: Link) {
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
-            cut(id, .sessionLost, notifyPeer: true)
+            cutFlow(id, .sessionLost, notifyPeer: true)
         }
     }
 
-    private mutating func closeIfPathIsGone(_ id: LinkID) {
-        guard let link = links[id], link.isRetired, link.liveness.isUnresponsive, isPathGone(link) else {
+    private mutating func closeSessionIfAddressesChanged(_ id: LinkID) {
+        guard let link = links[id], link.isRetired, link.liveness.isUnresponsive,
+            haveSessionAddressesChanged(link)
+        else {
             return
         }
-        close(id, .sessionLost)
+        closeSession(id, .sessionLost)
     }
 
-    private func isPathGone(_ link: Link) -> Bool {
+    private func haveSessionAddressesChanged(_ link: Link) -> Bool {
         let instance = link.session?.certificate.instance
         let provider = instance.flatMap { id in link.peer.flatMap { callees[$0.workload]?.providers[id] } }
-        func hasMoved(_ then: Set<IPAddress>, _ now: Set<IPAddress>) -> Bool {
+        func haveAllAddressesChanged(_ then: Set<IPAddress>, _ now: Set<IPAddress>) -> Bool {
             !then.isEmpty && !now.isEmpty && then.isDisjoint(with: now)
         }
-        return hasMoved(link.initialAddresses.theirs, provider?.announcement.addresses ?? [])
-            || hasMoved(link.initialAddresses.own, endpoints.addresses)
+        return haveAllAddressesChanged(link.initialAddresses.theirs, provider?.announcement.addresses ?? [])
+            || haveAllAddressesChanged(link.initialAddresses.own, endpoints.addresses)
     }
 
     // MARK: Address changes
@@ -186,9 +188,9 @@ extension SidecarCore {
                 link.peer?.workload == name
             else { continue }
             if link.isRetired, link.liveness.isUnresponsive {
-                closeIfPathIsGone(id)
+                closeSessionIfAddressesChanged(id)
             } else {
-                sendLivenessProbe(of: id)
+                sendLivenessProbe(on: id)
             }
         }
     }
@@ -200,7 +202,7 @@ extension SidecarCore {
                 $0.bytes.lexicographicallyPrecedes($1.bytes)
             }
             for instance in instances ?? [] { handleInstanceAddressChange(instance, name) }
-            connect(name)
+            connectToCallee(name)
         }
     }
 }

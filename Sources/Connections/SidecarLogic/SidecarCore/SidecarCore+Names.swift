@@ -9,13 +9,15 @@ extension SidecarCore {
     mutating func handleNameQuery(_ query: DNSQueryID, _ question: NameServiceQuery) {
         let namespace = configuration.workload.namespace
         if question.type == DNSQuestion.services {
-            let places = services(called: question.name)
+            let places = srvTargets(named: question.name)
             if !places.isEmpty { return effects.append(.answer(query, .services(places))) }
         }
-        if let answer = addresses(ofGroup: question, query) { return effects.append(.answer(query, answer)) }
+        if let answer = groupNameAnswer(for: question, query) {
+            return effects.append(.answer(query, answer))
+        }
         let spoken: String = question.name
         var question = question
-        question.name = fullName(question.name, query)
+        question.name = expandShortDNSName(question.name, query)
         if configuration.hasState, question.name == MeshDNSNames.state {
             let address = NameServiceAnswer.address(ranges.own.stateEndpoint.address)
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
@@ -28,22 +30,22 @@ extension SidecarCore {
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address) where !isInMesh(address):
-            effects.append(.answer(query, reverseAnswer(question, about: address)))
+            effects.append(.answer(query, reverseDNSAnswer(question, about: address)))
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
             if configuration.hasState, address == ranges.own.stateEndpoint.address {
                 return effects.append(.answer(query, .pointer(MeshDNSNames.state)))
             }
-            effects.append(.answer(query, reverseLookupAnswer(to: address)))
+            effects.append(.answer(query, meshReverseDNSAnswer(to: address)))
         case .outside:
-            guard spoken == question.name, !egress.isListed(spoken),
-                let (name, subject) = instanceQuery(spoken, query)
+            guard spoken == question.name, !egress.isHostListed(spoken),
+                let (name, subject) = parseInstanceDNSName(spoken, query)
             else { return handleExternalQuery(query, question) }
             handleNameQuery(query, question, about: name, subject)
         }
     }
 
-    private mutating func reverseLookupAnswer(to address: IPAddress) -> NameServiceAnswer {
+    private mutating func meshReverseDNSAnswer(to address: IPAddress) -> NameServiceAnswer {
         guard let asked = addresses?.ipv4Address(for: address), let workload = addresses?.workload(at: asked)
         else {
             return .nameError
@@ -64,14 +66,14 @@ extension SidecarCore {
 
     /// Expands a short name. An alias in `names` becomes its target, and `db` becomes `db.mesh` if that is a known workload.
     /// Otherwise, the host's search list is tried for a name that `egress` lists. Any other name is returned unchanged.
-    func fullName(_ name: String, _ query: DNSQueryID) -> String {
-        switch target(of: name, query) {
+    func expandShortDNSName(_ name: String, _ query: DNSQueryID) -> String {
+        switch aliasTarget(of: name, query) {
         case .workload(let workload):
             return MeshDNSNames.dnsName(workload, namespace: configuration.workload.namespace)
         case .host(let host): return host
         case .address, .service, nil: break
         }
-        guard !name.contains("."), !egress.isListed(name) else { return name }
+        guard !name.contains("."), !egress.isHostListed(name) else { return name }
         let full = name + ".mesh"
         if configuration.hasState, full == MeshDNSNames.state { return full }
         if case .workload(let workload) = MeshDNSNames.parse(
@@ -80,11 +82,11 @@ extension SidecarCore {
         {
             return full
         }
-        return searchDomains.lazy.map { "\(name).\($0)" }.first(where: egress.isListed) ?? name
+        return searchDomains.lazy.map { "\(name).\($0)" }.first(where: egress.isHostListed) ?? name
     }
 
     /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
-    private func target(of name: String, _ query: DNSQueryID) -> NameAlias.Target? {
+    private func aliasTarget(of name: String, _ query: DNSQueryID) -> NameAlias.Target? {
         let known = configuration.names.filter { $0.name == name }.map(\.target)
         guard known.count > 1 else { return known.first }
         let open = known.filter { target in
@@ -92,18 +94,18 @@ extension SidecarCore {
             return callees[workload]?.listeners.isEmpty == false
         }
         let choice = open.isEmpty ? known : open
-        return choice[rotationIndex(of: query, among: choice.count)]
+        return choice[roundRobinIndex(for: query, count: choice.count)]
     }
 
     /// Returns an index below `count` for round-robin answers. The query number is hashed, because alternating A and AAAA queries
     /// would otherwise skip every other index.
-    func rotationIndex(of query: DNSQueryID, among count: Int) -> Int {
+    func roundRobinIndex(for query: DNSQueryID, count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
     /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the addresses of this workload and of the members that
     /// have open ports. Returns nil for other names, for queries that get no address, or if no member is known yet.
-    private func addresses(ofGroup question: NameServiceQuery, _ query: DNSQueryID) -> NameServiceAnswer? {
+    private func groupNameAnswer(for question: NameServiceQuery, _ query: DNSQueryID) -> NameServiceAnswer? {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
         guard question.kind == .a || wantsV6, targets.count > 1, let addresses else { return nil }
@@ -120,11 +122,11 @@ extension SidecarCore {
                     : IPAddress(v4: address))
         }
         guard !found.isEmpty else { return nil }
-        let first = rotationIndex(of: query, among: found.count)
+        let first = roundRobinIndex(for: query, count: found.count)
         return .addresses(Array(found[first...] + found[..<first]))
     }
 
-    private func services(called name: String) -> [SRVTarget] {
+    private func srvTargets(named name: String) -> [SRVTarget] {
         configuration.names.compactMap { known in
             guard known.name == name, case .service(let host, let port) = known.target else { return nil }
             return SRVTarget(host: host, port: port)
@@ -137,20 +139,20 @@ extension SidecarCore {
 
     private mutating func handleNameQuery(
         _ query: DNSQueryID, _ question: NameServiceQuery, about name: WorkloadName,
-        _ subject: PendingNameQuery.Subject
+        _ subject: PendingNameQuery.QueriedName
     ) {
         guard isKnownWorkload(name) else {
-            recordRefusal(name, question)
+            recordRefusedWorkloadName(name, question)
             return effects.append(.answer(query, .nameError))
         }
         guard question.kind == .a || (question.kind == .aaaa && hasIPv6 && !question.isPaired) else {
             return effects.append(.answer(query, .noData))
         }
         let held = PendingNameQuery(name: name, subject: subject, wantsV6: question.kind == .aaaa)
-        guard let callee = callees[name], !callee.isSettled || isStarting(name),
+        guard let callee = callees[name], !callee.isSettled || isCalleeStarting(name),
             !isOwnReplicatedWorkload(name) || !callee.providers.isEmpty
         else {
-            return answer(query, held)
+            return answerNameQuery(query, held)
         }
         guard callee.queries.count < Limits.heldQueriesMaximum else {
             return effects.append(.answer(query, .serverFailure))
@@ -165,7 +167,7 @@ extension SidecarCore {
         startUsingCallee(name)
     }
 
-    private mutating func answer(_ query: DNSQueryID, _ held: PendingNameQuery) {
+    private mutating func answerNameQuery(_ query: DNSQueryID, _ held: PendingNameQuery) {
         let name: WorkloadName = held.name
         var found: [UInt32] = []
         switch held.subject {
@@ -176,7 +178,7 @@ extension SidecarCore {
             guard hasInstance(.version(version), of: name) else {
                 return effects.append(.answer(query, .nameError))
             }
-            guard let address = address(of: version, of: name) else {
+            guard let address = assignVersionAddress(version, of: name) else {
                 return effects.append(.answer(query, .serverFailure))
             }
             found = [address]
@@ -188,7 +190,7 @@ extension SidecarCore {
             }
             found = [address]
         }
-        if found.isEmpty, let address = address(answering: name) { found = [address] }
+        if found.isEmpty, let address = primaryAddress(of: name) { found = [address] }
         guard let domain = addresses?.domain, !found.isEmpty else {
             return effects.append(.answer(query, .serverFailure))
         }
@@ -199,21 +201,21 @@ extension SidecarCore {
     }
 
     /// Returns the single address that represents a workload.
-    private func address(answering name: WorkloadName) -> UInt32? {
+    private func primaryAddress(of name: WorkloadName) -> UInt32? {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
         }
         return (isOwnReplicatedWorkload(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
     }
 
-    mutating func answerQueries(about name: WorkloadName) {
+    mutating func answerPendingNameQueries(about name: WorkloadName) {
         let held = callees[name]?.queries ?? []
         callees[name]?.queries = []
         callees[name]?.askedAt = nil
         for query in held {
             guard let question = queries.removeValue(forKey: query) else { continue }
             timers.remove(.query(query))
-            answer(query, question)
+            answerNameQuery(query, question)
         }
     }
 
@@ -221,7 +223,7 @@ extension SidecarCore {
     mutating func handleNameQueryTimeout(_ query: DNSQueryID) {
         guard let held = queries.removeValue(forKey: query) else { return }
         callees[held.name]?.queries.removeAll { $0 == query }
-        answer(query, held)
+        answerNameQuery(query, held)
     }
 
     // MARK: Listeners
@@ -229,7 +231,7 @@ extension SidecarCore {
     /// Opens and closes a callee's listeners to match its verdicts.
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let wanted = isStopping ? [] : wantedListeners(of: callee, name).union(callee.awaited)
+        let wanted = isStopping ? [] : desiredListenerPorts(of: callee, name).union(callee.awaited)
         changeListeners(at: callee.address, from: callee.listeners, to: wanted)
         callees[name]?.listeners = wanted
         refreshSubsetListeners(of: name)
@@ -250,7 +252,7 @@ extension SidecarCore {
     }
 
     /// Returns whether `address` belongs to a workload listed in `calls`.
-    package func isCallee(at address: IPAddress) -> Bool {
+    package func isCalleeAddress(_ address: IPAddress) -> Bool {
         addresses?.ipv4Address(for: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] }
             != nil
     }
@@ -274,11 +276,11 @@ extension SidecarCore {
         }
     }
 
-    private func wantedListeners(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
-        if hasVerdicts(name) {
+    private func desiredListenerPorts(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
+        if hasReceivedPortVerdicts(name) {
             // If `calls` lists no port, a port that the callee hasn't opened yet gets no listener, so connections to it are
             // refused. An existing listener stays open while another instance starts.
-            let reported = ports(of: name).filter { stated in
+            let reported = mergedPortVerdicts(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
             }

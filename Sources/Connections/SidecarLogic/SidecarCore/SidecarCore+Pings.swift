@@ -34,6 +34,6 @@ extension SidecarCore {
         else { return }
         if callee.sessions.isEmpty { startUsingCallee(name) }
         if let subset = subset(at: number) { startUsingSubset(subset, of: name) }
-        for link in callee.sessions { expectReply(of: link) }
+        for link in callee.sessions { startAwaitingPeerReply(on: link) }
     }
 }

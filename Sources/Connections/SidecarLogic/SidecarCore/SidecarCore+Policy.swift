@@ -24,7 +24,7 @@ import SidecarProtocol
 
 extension SidecarCore {
     /// A peer that may have a policy that this sidecar lacks.
-    enum PolicyPeer: Hashable, Sendable {
+    enum PolicySource: Hashable, Sendable {
         case node
         case link(LinkID)
     }
@@ -43,32 +43,32 @@ extension SidecarCore {
             earlyPolicy = bytes
             return
         }
-        apply(exchange?.receive(bytes, from: nil, bundle: bundle) ?? [])
+        applyPolicyExchangeEvents(exchange?.receiveCompletePolicy(bytes, from: nil, bundle: bundle) ?? [])
     }
 
     mutating func handleBeacon(_ bytes: [UInt8]) {
-        apply(exchange?.receive(beacon: bytes, from: nil, at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.receive(beacon: bytes, from: nil, at: now) ?? [])
     }
 
-    mutating func handlePolicyMessage(_ message: PolicyMessage, from peer: PolicyPeer) {
+    mutating func handlePolicyMessage(_ message: PolicyMessage, from peer: PolicySource) {
         guard let bundle = credential?.bundle else { return }
-        apply(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
-        apply(exchange?.verifyDeferredBeacon(at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.verifyDeferredBeacon(at: now) ?? [])
     }
 
     /// Handles a large policy that was parsed in the background.
     mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyHead) {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
-        apply(
+        applyPolicyExchangeEvents(
             exchange?.finishParsing(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
         readPolicy = nil
-        apply(exchange?.verifyDeferredBeacon(at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.verifyDeferredBeacon(at: now) ?? [])
     }
 
     /// Compiles a policy, reusing an existing index if possible. A policy whose signing key is revoked is compiled as an empty
     /// policy with the same head, so it denies nothing.
-    private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
+    private func compilePolicy(_ policy: SignedPolicy) -> CompiledPolicy {
         guard exchange?.store.policies.validPolicies.contains(where: { $0.head == policy.head }) != false
         else {
             let ended = policy.document
@@ -84,15 +84,17 @@ extension SidecarCore {
     }
 
     /// Handles a policy head reported by `peer`.
-    mutating func handlePolicyHead(_ head: PolicyHead, by peer: PolicyPeer) {
-        apply(exchange?.handleHead(head, from: peer, at: now.monotonic) ?? [])
+    mutating func handlePolicyHead(_ head: PolicyHead, by peer: PolicySource) {
+        applyPolicyExchangeEvents(exchange?.handlePeerPolicyHead(head, from: peer, at: now.monotonic) ?? [])
     }
 
-    mutating func removePolicyPeer(_ peer: PolicyPeer) {
-        apply(exchange?.removePeer(peer, at: now.monotonic) ?? [])
+    mutating func removePolicySource(_ peer: PolicySource) {
+        applyPolicyExchangeEvents(exchange?.removePeer(peer, at: now.monotonic) ?? [])
     }
 
-    mutating func handlePolicyFetchTimeout() { apply(exchange?.handleDeadline(at: now.monotonic) ?? []) }
+    mutating func handlePolicyFetchTimeout() {
+        applyPolicyExchangeEvents(exchange?.handleFetchTimeout(at: now.monotonic) ?? [])
+    }
 
     // MARK: Minimum policy required by the certificate
 
@@ -103,13 +105,13 @@ extension SidecarCore {
         let head = credential.policyHead
         let known = authorizer.standing?.head
         if let known, known.epoch >= head.epoch {
-            updateOwnAuthorization(credential, floor: known)
+            updateOwnCertificateState(credential, minimumPolicy: known)
         } else if !isFirst, let known, exchange?.store.needsPolicy(head) == true {
-            updateOwnAuthorization(credential, floor: known)
+            updateOwnCertificateState(credential, minimumPolicy: known)
             isPolicyDeadlineExtended = false
             timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalDuration)
         } else {
-            updateOwnAuthorization(credential, floor: head)
+            updateOwnCertificateState(credential, minimumPolicy: head)
         }
         if let early = earlyPolicy {
             earlyPolicy = nil
@@ -125,7 +127,7 @@ extension SidecarCore {
             isPolicyDeadlineExtended = true
             return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingDuration)
         }
-        updateOwnAuthorization(credential, floor: credential.policyHead)
+        updateOwnCertificateState(credential, minimumPolicy: credential.policyHead)
         if authorizer.lacksRequiredPolicy {
             log(
                 .error,
@@ -137,11 +139,12 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    private mutating func updateOwnAuthorization(_ credential: Credential, floor: PolicyHead) {
+    private mutating func updateOwnCertificateState(_ credential: Credential, minimumPolicy floor: PolicyHead)
+    {
         guard let subject = PolicySubject(credential.certificate, issuer: credential.chain.first) else {
             return
         }
-        authorizer.adopt(
+        authorizer.setOwnCertificateState(
             Authorizer.OwnCertificateState(
                 notAfter: credential.validUntil, head: floor, subject: subject,
                 domain: credential.bundle.id))
@@ -149,16 +152,16 @@ extension SidecarCore {
 
     // MARK: Policy exchange events
 
-    private mutating func apply(_ events: [PolicyExchange<PolicyPeer>.Event]) {
+    private mutating func applyPolicyExchangeEvents(_ events: [PolicyExchange<PolicySource>.Event]) {
         for event in events {
             switch event {
             case .send(.node, let message):
                 if isNodeConnected { effects.append(.tellNode(message)) }
             case .send(.link(let id), let message): send(message, on: id)
             case .toBeRead(let bytes, let head): effects.append(.readPolicy(bytes, as: head))
-            case .adopted(let policy): adopt(policy)
-            case .conflict(let policy): adopt(rival: policy)
-            case .beacon(let bytes, let sender): extendFreshness(by: bytes, from: sender)
+            case .adopted(let policy): adoptPolicy(policy)
+            case .conflict(let policy): adoptConflictingPolicy(policy)
+            case .beacon(let bytes, let sender): extendPolicyFreshness(by: bytes, from: sender)
             case .refused(let error, let peer):
                 log(.warning, "policy\(originDescription(peer)) refused: \(error)")
             }
@@ -170,7 +173,7 @@ extension SidecarCore {
         }
     }
 
-    private func originDescription(_ peer: PolicyPeer?) -> String {
+    private func originDescription(_ peer: PolicySource?) -> String {
         switch peer {
         case .node?: " from the node"
         case .link(let id)?: " from \(links[id]?.peer?.workload.description ?? "a peer")"
@@ -188,17 +191,19 @@ extension SidecarCore {
         }
     }
 
-    private mutating func adopt(_ policy: SignedPolicy) {
+    private mutating func adoptPolicy(_ policy: SignedPolicy) {
         let asksAgain = authorizer.policy?.requiresBeacons != true && !policy.document.freshnessKeys.isEmpty
         // When a new policy starts to require freshness beacons, grant a grace period, because open flows didn't need a beacon
         // before. At startup there are no such flows.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.startFreshnessGracePeriod(at: now.monotonic)
         }
-        var inForce = PolicyInForce(compiled(policy), at: now)
-        for rival in exchange?.store.concurrentPolicies ?? [] { inForce.add(rival: compiled(rival)) }
+        var inForce = PolicyInForce(compilePolicy(policy), at: now)
+        for rival in exchange?.store.concurrentPolicies ?? [] {
+            inForce.addConcurrentPolicy(compilePolicy(rival))
+        }
         inForce.freshUntil = exchange?.freshness.until
-        authorizer.adopt(inForce)
+        authorizer.setPolicy(inForce)
         let document = policy.document
         log(
             .notice,
@@ -208,11 +213,11 @@ extension SidecarCore {
         propagatePolicyChange()
     }
 
-    private mutating func adopt(rival policy: SignedPolicy) {
+    private mutating func adoptConflictingPolicy(_ policy: SignedPolicy) {
         guard var inForce = authorizer.policy else { return }
         let held = exchange?.store.policies ?? []
-        inForce.replace(with: held.map(compiled))
-        authorizer.adopt(inForce)
+        inForce.replacePolicies(with: held.map(compilePolicy))
+        authorizer.setPolicy(inForce)
         let isPlain = held.allSatisfy(\.document.hasLedger)
         log(
             isPlain ? .notice : .error,
@@ -234,7 +239,7 @@ extension SidecarCore {
         sendAllVerdicts()
         for id in links.keys.sorted() { sendPolicyHeads(on: id) }
         sendPolicyHeadsToNode()
-        for name in callees.keys.sorted() { resumeWaiters(name) }
+        for name in callees.keys.sorted() { resumeWaitingQueriesAndFlows(name) }
     }
 
     mutating func sendPolicyHeadsToNode() {
@@ -251,7 +256,7 @@ extension SidecarCore {
         if isOwn { log(.error, "this workload's certificate is revoked: all sessions closed") }
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer, isOwn || authorizer.isRevoked(peer.subject) else { continue }
-            close(id, .revocation)
+            closeSession(id, .revocation)
         }
         for (name, callee) in callees {
             let kept = callee.providers.filter {
@@ -260,7 +265,7 @@ extension SidecarCore {
             callees[name]?.providers = kept
         }
         updateEgressForRevocation()
-        if isOwn { register() }
+        if isOwn { registerWithNode() }
     }
 
     // MARK: Policy agreement with peers
@@ -270,13 +275,13 @@ extension SidecarCore {
     private mutating func recheckPolicyAgreement() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
-            renewLeaseIfAgreed(on: head, statedAt: peer.statedAt, on: id)
+            renewLeaseIfPoliciesMatch(on: head, statedAt: peer.statedAt, on: id)
         }
     }
 
     /// Renews the session's lease if the peer reports the same policy version (head) as this sidecar. Flows continue with
     /// differing policies only until the lease expires.
-    mutating func renewLeaseIfAgreed(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
+    mutating func renewLeaseIfPoliciesMatch(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
         let end = max(peer.leaseEnd, statedAt + Limits.lease)
@@ -287,7 +292,7 @@ extension SidecarCore {
     // MARK: Time-dependent policy changes
 
     mutating func schedulePolicyChangeTimer() {
-        if let next = authorizer.policy?.nextChange(after: now) {
+        if let next = authorizer.policy?.nextVerdictChangeTime(after: now) {
             timers.set(.policyChange, at: next)
         } else {
             timers.remove(.policyChange)
@@ -302,7 +307,7 @@ extension SidecarCore {
         schedulePolicyChangeTimer()
     }
 
-    private mutating func extendFreshness(by beacon: [UInt8], from sender: PolicyPeer?) {
+    private mutating func extendPolicyFreshness(by beacon: [UInt8], from sender: PolicySource?) {
         let wasFresh = authorizer.policy?.freshUntil.map { now.monotonic < $0 } ?? false
         authorizer.extendPolicyFreshness(until: exchange?.freshness.until)
         schedulePolicyChangeTimer()

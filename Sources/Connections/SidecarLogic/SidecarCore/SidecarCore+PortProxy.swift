@@ -23,15 +23,15 @@ extension SidecarCore {
             $0.key < $1.key
         }) {
             guard let line = flow.publication else { continue }
-            let decision = rules.decision(line, client: flow.source.address)
-            if !decision.isAllowed { cut(id, decision.reason, notifyPeer: true) }
+            let decision = rules.clientAdmissionDecision(line, client: flow.source.address)
+            if !decision.isAllowed { cutFlow(id, decision.reason, notifyPeer: true) }
         }
         effects.append(.openPortProxy(rules))
     }
 
     /// Handles a client of a published port that forwards to a callee, as an ordinary outbound flow.
     mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: PortPublication) {
-        let decision = portProxyRules.decision(line, client: client.address)
+        let decision = portProxyRules.clientAdmissionDecision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
         guard !isStopping, let name = line.callee, let callee = callees[name] else {
             return effects.append(.cut(id, .policy))
@@ -45,15 +45,15 @@ extension SidecarCore {
         routeOutboundFlow(id, flow)
     }
 
-    mutating func handlePortProxyReports(_ reports: [PortProxyReport]) {
+    mutating func handlePortProxyReports(_ reports: [OutsideClientReport]) {
         for report in reports {
-            if let record = record(of: report, at: now) { effects.append(.record(record)) }
+            if let record = flowRecord(for: report, at: now) { effects.append(.record(record)) }
         }
     }
 
     /// Returns the flow record for a port proxy report. Returns nil before the first certificate arrives, when no client is
     /// admitted anyway.
-    package func record(of report: PortProxyReport, at now: Now) -> FlowRecord? {
+    package func flowRecord(for report: OutsideClientReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate
         let way =

@@ -17,23 +17,23 @@ import Workloads
 
 extension SidecarCore {
     /// The connection attempts and datagrams to one callee that are paused until a port query finishes.
-    struct HeldDials {
-        struct Dial {
+    struct PausedConnectionAttempts {
+        struct PausedAttempt {
             var id: HeldDialID
             var address: UInt32
             var port: ServicePort
         }
 
         /// The dials that wait for the query in flight.
-        var asked: [Dial] = []
+        var asked: [PausedAttempt] = []
         /// The dials that wait for the next query.
-        var next: [Dial] = []
+        var next: [PausedAttempt] = []
         /// The sessions that have yet to reply.
         var awaited: Set<LinkID> = []
         var question: UInt64 = 0
     }
 
-    mutating func handleHeldDial(_ id: HeldDialID, _ dial: RefusedConnection) {
+    mutating func handlePausedConnectionAttempt(_ id: HeldDialID, _ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
         guard !isStopping, let address = addresses?.ipv4Address(for: dial.destination.address) else {
             return effects.append(.releaseDial(id))
@@ -44,7 +44,8 @@ extension SidecarCore {
             !hasListener(port, of: callee, at: address),
             callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
         else { return effects.append(.releaseDial(id)) }
-        callees[name]?.held.next.append(HeldDials.Dial(id: id, address: address, port: port))
+        callees[name]?.held.next.append(
+            PausedConnectionAttempts.PausedAttempt(id: id, address: address, port: port))
         if callee.held.asked.isEmpty { startPortQuery(name) }
     }
 
@@ -57,7 +58,7 @@ extension SidecarCore {
     private mutating func startPortQuery(_ name: WorkloadName) {
         guard let callee = callees[name], !callee.held.next.isEmpty else { return }
         lastPortQuery += 1
-        callees[name]?.held = HeldDials(
+        callees[name]?.held = PausedConnectionAttempts(
             asked: callee.held.next, awaited: Set(callee.sessions), question: lastPortQuery)
         for link in callee.sessions { sendPortQuery(link, callee.interest, lastPortQuery) }
         timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
@@ -65,7 +66,7 @@ extension SidecarCore {
     }
 
     /// Sends the called ports (a CALLS frame) on a new session, and includes the session in any pending port query.
-    mutating func sendCallInterest(_ id: LinkID, to name: WorkloadName) {
+    mutating func sendCalledPorts(on id: LinkID, to name: WorkloadName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
         callees[name]?.held.awaited.formIntersection(callee.sessions)
@@ -90,7 +91,7 @@ extension SidecarCore {
         releaseDialsWithListener(name)
         guard callee.held.awaited.contains(id) else { return }
         if question == callee.held.question {
-            stopAwaitingReply(from: id, name)
+            stopAwaitingPortQueryReply(from: id, name)
         } else if question == nil, links[id]?.supportsPortQueries == false {
             let due = now.monotonic + Limits.secondAnswerDuration
             timers.set(.question(name), at: min(timers[.question(name)] ?? due, due))
@@ -98,7 +99,7 @@ extension SidecarCore {
     }
 
     /// Stops waiting for an instance that has replied or disconnected.
-    mutating func stopAwaitingReply(from id: LinkID, _ name: WorkloadName) {
+    mutating func stopAwaitingPortQueryReply(from id: LinkID, _ name: WorkloadName) {
         guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
         else {
             return
@@ -128,7 +129,7 @@ extension SidecarCore {
     }
 
     /// Releases all held dials to a callee that was removed from `calls`.
-    mutating func releaseDials(to callee: Callee) {
+    mutating func releasePausedDials(to callee: Callee) {
         for dial in callee.held.asked + callee.held.next { effects.append(.releaseDial(dial.id)) }
     }
 }

@@ -51,7 +51,7 @@ extension SidecarCore {
     package var servedPorts: [ServicePort] { authorizer.servedPorts }
 
     /// Updates the served ports from a scan of the program's sockets.
-    mutating func updateListeningPorts(on listeners: [ProgramListener]) {
+    mutating func updateServedPorts(from listeners: [ProgramListener]) {
         // Ignore scans while the program is being replaced, because it closes its ports but callers must keep waiting for them.
         guard configuration.servesDetectedPorts, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
@@ -67,7 +67,7 @@ extension SidecarCore {
         openGatewayPorts = published.intersection(listeners.map(\.port))
         let isChanged = found != authorizer.found
         if isChanged {
-            authorizer.adopt(found: found)
+            authorizer.setDiscoveredPorts(found)
             reauthorizeFlows()
             downPorts.formIntersection(found)
         }

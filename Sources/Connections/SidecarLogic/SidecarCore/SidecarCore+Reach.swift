@@ -49,7 +49,7 @@ extension SidecarCore {
     mutating func handleCallbackRequestTimer(_ name: WorkloadName, _ instance: InstanceID) {
         guard !isStopping, let callee = callees[name], let provider = callee.providers[instance],
             canRequestCallback(provider), now.monotonic < provider.expiry,
-            !callee.sessions.contains(where: { isDirect($0, to: instance) })
+            !callee.sessions.contains(where: { isDirectSession($0, to: instance) })
         else { return }
         callees[name]?.providers[instance]?.requests &+= 1
         requestCallback(instance, of: name, provider)
@@ -83,7 +83,7 @@ extension SidecarCore {
         else { return nil }
         let request = CallbackRequest(
             number: number, callee: instance, endpoints: endpoints.callable, time: now.wall)
-        let sealed = try? request.sealed(
+        let sealed = try? request.signAndEncrypt(
             to: provider.announcement.staticKey, by: credential, ephemeral: ephemeral)
         return sealed.map {
             RoutedCallbackRequest(
@@ -97,22 +97,24 @@ extension SidecarCore {
         effects.append(.closeLink(id, .unreachable))
     }
 
-    private func isDirect(_ id: LinkID, to instance: InstanceID) -> Bool {
+    private func isDirectSession(_ id: LinkID, to instance: InstanceID) -> Bool {
         links[id]?.session?.certificate.instance == instance && links[id]?.path != .relayed
     }
 
     /// Returns the instance whose callback this link waits for.
-    func awaitedInstance(of id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
+    func instanceExpectedToCallBack(on id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
         if case .awaitingCallback(let name, let instance)? = links[id]?.phase { return (name, instance) }
         return nil
     }
 
     /// Cancels the other connection attempts to an instance once one has succeeded.
-    mutating func cancelAttempts(besides id: LinkID, to instance: InstanceID, of name: WorkloadName) {
+    mutating func cancelOtherConnectionAttempts(
+        besides id: LinkID, to instance: InstanceID, of name: WorkloadName
+    ) {
         callees[name]?.providers[instance]?.requests = 0
         timers.remove(.call(name, instance))
         for other in links.keys.sorted() where other != id {
-            let attempt = dialledInstance(of: other) ?? awaitedInstance(of: other)
+            let attempt = dialledInstance(of: other) ?? instanceExpectedToCallBack(on: other)
             guard let attempt, attempt == (name, instance) else { continue }
             clearPendingDial(other, dialledInstance(of: other))
             timers.remove(.callbackTimeout(other))
@@ -124,7 +126,9 @@ extension SidecarCore {
     // MARK: Upgrading to a direct path
 
     /// Describes why the direct path failed. Returns nil for a direct session.
-    func directPathProblem(to instance: InstanceID, of name: WorkloadName, _ path: LinkPath) -> String? {
+    func directPathFailureReason(
+        to instance: InstanceID, of name: WorkloadName, _ path: SessionConnectionPath
+    ) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
             !$0.address.isLoopback
@@ -135,7 +139,7 @@ extension SidecarCore {
     }
 
     /// Schedules the next attempt to replace a relayed session with a direct one.
-    mutating func scheduleDirectPathRetry(than id: LinkID) {
+    mutating func scheduleDirectPathRetry(for id: LinkID) {
         guard let link = links[id], link.path == .relayed, link.session?.isInitiator == true else { return }
         let age = now.monotonic - link.establishedAt
         timers.set(
@@ -148,7 +152,7 @@ extension SidecarCore {
         guard !isStopping, let link = links[id], link.path == .relayed, !link.isRetired,
             let name = link.peer?.workload, let instance = link.session?.certificate.instance
         else { return }
-        scheduleDirectPathRetry(than: id)
+        scheduleDirectPathRetry(for: id)
         guard let provider = callees[name]?.providers[instance], let topic = callees[name]?.topic else {
             return dialReplicaDirectly(instance)
         }
@@ -157,7 +161,7 @@ extension SidecarCore {
     }
 
     /// Whether a new session on `path` is preferred to the session `old`, which is the case if only `old` is relayed.
-    func isBetterPath(_ path: LinkPath, than old: LinkID) -> Bool {
+    func isBetterPath(_ path: SessionConnectionPath, than old: LinkID) -> Bool {
         path != .relayed && links[old]?.path == .relayed
     }
 
@@ -185,7 +189,7 @@ extension SidecarCore {
         do throws(CallbackRefusal) {
             guard callbackRateLimit.tryTakeToken(at: now.monotonic) else { throw .tooOften }
             let keys = [credential.staticKey] + (previousStaticKey.map { [$0] } ?? [])
-            let (request, caller) = try CallbackRequest.opened(
+            let (request, caller) = try CallbackRequest.decryptAndVerify(
                 sealed, by: keys, trusting: credential.bundle, at: now.wall)
             guard request.callee == instance else { throw .otherCallee }
             let age = request.time.milliseconds - now.wall.milliseconds
@@ -193,11 +197,11 @@ extension SidecarCore {
                 throw .otherTime(milliseconds: age)
             }
             guard handledCallbacks.insert(request.number) else { throw .repeated }
-            try validate(caller)
+            try validateCallbackRequester(caller)
             guard caller.certificate.issuerKeyID == issuerKeyID else {
                 throw .untrusted("the certificate's issuer doesn't match the host reported by mesh-node")
             }
-            for endpoint in request.endpoints { try validate(endpoint, endpoints) }
+            for endpoint in request.endpoints { try validateCallbackEndpoint(endpoint, endpoints) }
             effects.append(.callBack(request.number, request.endpoints))
         } catch {
             refusedCalls &+= 1
@@ -206,7 +210,7 @@ extension SidecarCore {
     }
 
     /// Throws unless the certificate of the workload that requests a callback is valid, and this workload accepts it.
-    private func validate(_ caller: VerifiedIdentity) throws(CallbackRefusal) {
+    private func validateCallbackRequester(_ caller: VerifiedIdentity) throws(CallbackRefusal) {
         guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer) else {
             throw .untrusted("not a workload certificate")
         }
@@ -221,7 +225,9 @@ extension SidecarCore {
         guard isAccepted else { throw .notAccepted(name) }
     }
 
-    private func validate(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallbackRefusal) {
+    private func validateCallbackEndpoint(_ endpoint: Endpoint, _ endpoints: [Endpoint])
+        throws(CallbackRefusal)
+    {
         let own = self.endpoints.all.filter { !self.endpoints.relays.contains($0) }
         guard endpoint.address.canBelongToRemoteHost, !own.contains(where: { $0.address == endpoint.address })
         else {

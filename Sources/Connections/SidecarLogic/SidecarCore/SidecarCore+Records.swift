@@ -9,13 +9,13 @@ extension SidecarCore {
     /// Emits a flow record of `event` for the flow `id`.
     ///
     /// - Parameter isCounted: whether to include byte counts, which may require a system call.
-    mutating func record(
+    mutating func emitFlowRecord(
         _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
     ) {
         guard let flow = flows[id] else { return }
         // A flow that never reached an instance matched no rule, so record why the callee was unreachable instead.
         let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
-        record(
+        emitFlowRecord(
             event, direction: flow.direction, port: flow.port.portForRecords, workload: flow.workload,
             link: flow.link,
             flow: flow.id, source: flow.source, destination: flow.destination, rule: rule,
@@ -34,7 +34,7 @@ extension SidecarCore {
             isPressed
             ? "cannot write flow records, which the config requires: refusing new connections"
             : "flow records can be written again: accepting new connections"
-        updateEgressForRecording()
+        applyRecordBackpressureToEgress()
         log(isPressed ? .error : .notice, what)
     }
 
@@ -43,7 +43,7 @@ extension SidecarCore {
         links[link]?.session.map { FlowID(handshakeHash: $0.handshakeHash, stream: stream) }
     }
 
-    mutating func record(
+    mutating func emitFlowRecord(
         _ event: FlowRecord.Event, direction: FlowDirection, port: ServicePort, workload: WorkloadName,
         link: LinkID?, flow: FlowID?, source: Endpoint?, destination: Endpoint?, rule: String,
         isAllowed: Bool, reason: CloseReason?, permit: FlowPermit?, since: MonotonicTime

@@ -8,57 +8,57 @@ import Workloads
 
 extension SidecarCore {
     /// Records a query for an external name that `egress` doesn't list.
-    mutating func recordRefusal(name question: NameServiceQuery) {
+    mutating func recordRefusedExternalName(_ question: NameServiceQuery) {
         guard question.kind != .ptr else { return }
-        recordAttempt(
-            tried: question.name, port: ServicePort(0, .tcp), rule: Remedy.noEgress, workload: nil,
-            isSecondHalf: question.kind == .aaaa)
+        recordRefusedAttempt(
+            name: question.name, port: ServicePort(0, .tcp), rule: RefusalAdvice.noEgress, workload: nil,
+            isIPv6Query: question.kind == .aaaa)
     }
 
     /// Records the refusal of a name that only the `public` egress rule permits, but that resolves to the private `address`.
-    mutating func recordRefusal(_ host: String, leadingTo address: IPAddress?) {
+    mutating func recordRefusedPrivateAddress(_ host: String, resolvedTo address: IPAddress?) {
         guard let address else { return }
-        recordAttempt(
-            tried: "\(address)", port: ServicePort(0, .tcp),
-            rule: "\(Remedy.noEgress): public excludes private addresses, and \(host) resolves to one",
+        recordRefusedAttempt(
+            name: "\(address)", port: ServicePort(0, .tcp),
+            rule: "\(RefusalAdvice.noEgress): public excludes private addresses, and \(host) resolves to one",
             workload: nil)
     }
 
     /// Records a query for a workload that `calls` doesn't list.
-    mutating func recordRefusal(_ name: WorkloadName, _ question: NameServiceQuery) {
-        recordAttempt(
-            tried: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
+    mutating func recordRefusedWorkloadName(_ name: WorkloadName, _ question: NameServiceQuery) {
+        recordRefusedAttempt(
+            name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
             port: ServicePort(0, .tcp), rule: authorizer.configurationDecision(name, port: 0).rule,
             workload: name,
-            isSecondHalf: question.kind == .aaaa)
+            isIPv6Query: question.kind == .aaaa)
     }
 
     /// Records a connection or datagram to a virtual address without a listener.
-    mutating func recordRefusal(_ dial: RefusedConnection) {
+    mutating func recordRefusedDial(_ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !dial.destination.address.isMulticastOrBroadcast else { return recordRefusal(multicast: dial) }
+        guard !dial.destination.address.isMulticastOrBroadcast else { return recordRefusedMulticast(dial) }
         guard let address = addresses?.ipv4Address(for: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
         let rule = refusalReason(name, port)
-        recordAttempt(
-            tried: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
+        recordRefusedAttempt(
+            name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
-    private mutating func recordRefusal(multicast dial: RefusedConnection) {
+    private mutating func recordRefusedMulticast(_ dial: RefusedConnection) {
         // Match IPv6 datagrams to a discovery group by port alone, because programs repeat their IPv4 discovery messages over IPv6.
         let group = MulticastDiscoveryGroup.allCases.first {
             dial.destination.address.isV6
                 ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination
         }
         guard group == nil || !configuration.network.discovers else { return }
-        let rule = group == nil ? Remedy.noMulticast : Remedy.noDiscovery
+        let rule = group == nil ? RefusalAdvice.noMulticast : RefusalAdvice.noDiscovery
         let count = effects.count
-        recordAttempt(
-            tried: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
+        recordRefusedAttempt(
+            name: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
             workload: nil,
             source: dial.source, destination: dial.destination)
         if effects.count > count, case .record(let record)? = effects.last,
@@ -72,24 +72,26 @@ extension SidecarCore {
     private func refusalReason(_ name: WorkloadName, _ port: ServicePort) -> String {
         let named = authorizer.configurationDecision(name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
-        guard hasVerdicts(name) else { return unreachableReason(of: name) }
-        guard let verdict = ports(of: name).first(where: { $0.port == port }) else { return Remedy.notServed }
+        guard hasReceivedPortVerdicts(name) else { return unreachableReason(of: name) }
+        guard let verdict = mergedPortVerdicts(of: name).first(where: { $0.port == port }) else {
+            return RefusalAdvice.notServed
+        }
         switch verdict.verdict {
         case .deny: return verdict.rule
-        case .down: return Remedy.down
+        case .down: return RefusalAdvice.down
         // The port has just been opened, or is about to be.
-        case .allow: return verdict.isStarting ? Remedy.down : Remedy.notReached
+        case .allow: return verdict.isStarting ? RefusalAdvice.down : RefusalAdvice.notReached
         }
     }
 
     /// Returns the explanation of why there is no session with a callee.
     func unreachableReason(of name: WorkloadName) -> String {
-        callees[name]?.providers.isEmpty == false ? Remedy.notReached : Remedy.notRunning
+        callees[name]?.providers.isEmpty == false ? RefusalAdvice.notReached : RefusalAdvice.notRunning
     }
 
-    private mutating func recordAttempt(
-        tried name: String, port: ServicePort, rule: String, workload: WorkloadName?,
-        source: Endpoint? = nil, destination: Endpoint? = nil, isSecondHalf: Bool = false
+    private mutating func recordRefusedAttempt(
+        name: String, port: ServicePort, rule: String, workload: WorkloadName?,
+        source: Endpoint? = nil, destination: Endpoint? = nil, isIPv6Query isSecondHalf: Bool = false
     ) {
         guard let credential else { return }
         let own = credential.certificate
@@ -108,13 +110,16 @@ extension SidecarCore {
                 identity: identity ?? "", version: certificate?.workloadVersion ?? "", endpoint: destination),
             isAllowed: false, rule: rule, head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
-            reason: rule == Remedy.notRunning || rule == Remedy.notReached ? .unreachable : .policy,
+            reason: rule == RefusalAdvice.notRunning || rule == RefusalAdvice.notReached
+                ? .unreachable : .policy,
             attempt: FlowRecord.Attempt(visible))
-        if let new = refusals.add(record, isSecondHalf: isSecondHalf) { effects.append(.record(new)) }
+        if let new = refusals.countRefusal(record, isCompanionQuery: isSecondHalf) {
+            effects.append(.record(new))
+        }
     }
 
     /// Emits a record with the count of each repeated refusal. Called at shutdown.
     mutating func recordRepeatedRefusals() {
-        for record in refusals.takeRepetitions() { effects.append(.record(record)) }
+        for record in refusals.takeRepeatedRefusalRecords() { effects.append(.record(record)) }
     }
 }

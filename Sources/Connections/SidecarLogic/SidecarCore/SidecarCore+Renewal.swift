@@ -20,20 +20,20 @@ import SidecarProtocol
 extension SidecarCore {
     mutating func scheduleCertificateTimers() {
         guard let life = credential?.lifetime else { return }
-        timers.set(.ownExpiry, at: nextExpiryCheck(life.end))
+        timers.set(.ownExpiry, at: nextExpiryCheckTime(life.end))
         timers.set(.renewal, at: monotonicTime(life.renewalTime(at: now.wall)))
         timers.set(.renewalAlarm, at: monotonicTime(life.alarmTime))
     }
 
     mutating func schedulePeerExpiry(of id: LinkID) {
-        if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: nextExpiryCheck(peer.notAfter)) }
+        if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: nextExpiryCheckTime(peer.notAfter)) }
     }
 
     private func monotonicTime(_ wall: WallTime) -> MonotonicTime {
         now.monotonic + now.wall.duration(until: wall)
     }
 
-    private func nextExpiryCheck(_ wall: WallTime) -> MonotonicTime {
+    private func nextExpiryCheckTime(_ wall: WallTime) -> MonotonicTime {
         let left = now.wall.duration(until: wall)
         return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
@@ -43,7 +43,7 @@ extension SidecarCore {
 
     // MARK: Renewal
 
-    mutating func requestRenewal() {
+    mutating func requestCertificateRenewal() {
         guard let life = credential?.lifetime else { return }
         effects.append(.renewCredential)
         timers.set(.renewal, at: now.monotonic + life.retryDelay)
@@ -82,7 +82,7 @@ extension SidecarCore {
             log(.error, "this workload's certificate has expired: all sessions are closed until renewal")
             closeExpiredSessions()
         } else if let end = authorizer.standing?.notAfter {
-            timers.set(.ownExpiry, at: nextExpiryCheck(end))
+            timers.set(.ownExpiry, at: nextExpiryCheckTime(end))
         }
     }
 
@@ -96,7 +96,7 @@ extension SidecarCore {
         reauthorizeFlows()
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer else { continue }
-            if now.wall >= peer.notAfter || isOwnCertificateExpired { close(id, .expiry) }
+            if now.wall >= peer.notAfter || isOwnCertificateExpired { closeSession(id, .expiry) }
         }
     }
 
@@ -117,19 +117,19 @@ extension SidecarCore {
     // MARK: Trust bundle changes
 
     /// Closes the sessions whose peers the newest bundle doesn't trust.
-    mutating func verifyPeers() {
+    mutating func closeUntrustedSessions() {
         for id in links.keys.sorted() {
             guard let session = links[id]?.session, let problem = trustError(of: session) else { continue }
             let name = links[id]?.peer?.workload.description ?? "a peer"
             log(.warning, "session with \(name) closed: rejected by the current trust bundle: \(problem)")
-            close(id, .untrusted)
+            closeSession(id, .untrusted)
         }
-        for id in links.keys.sorted() { sendBundleNumber(on: id) }
+        for id in links.keys.sorted() { sendTrustBundleSequence(on: id) }
     }
 
     /// Sends the peer the sequence number of this sidecar's trust bundle. A dry run of a root rotation uses it to see which
     /// bundle each sidecar has.
-    mutating func sendBundleNumber(on id: LinkID) {
+    mutating func sendTrustBundleSequence(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))
     }

@@ -77,7 +77,7 @@ extension SidecarCore {
     private mutating func makeRoomForReplica() {
         guard replicas.count >= knownReplicasMaximum else { return }
         let idle = replicas.filter { $0.value.link == nil && reachedReplicas[$0.key] == nil }
-        guard let last = idle.max(by: { SidecarCore.isMoreLikelyToRespond($0, than: $1) })?.key else {
+        guard let last = idle.max(by: { SidecarCore.isReplicaMoreLikelyToRespond($0, than: $1) })?.key else {
             return
         }
         timers.remove(.redialReplica(last))
@@ -85,7 +85,7 @@ extension SidecarCore {
     }
 
     /// Whether `one` is more likely to respond than `other`.
-    private static func isMoreLikelyToRespond(
+    private static func isReplicaMoreLikelyToRespond(
         _ one: (key: InstanceID, value: Replica), than other: (key: InstanceID, value: Replica)
     ) -> Bool {
         if one.value.failures != other.value.failures { return one.value.failures < other.value.failures }
@@ -126,7 +126,7 @@ extension SidecarCore {
     private mutating func connectWaitingReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
-        for (id, _) in waiting.sorted(by: { SidecarCore.isMoreLikelyToRespond($0, than: $1) }).prefix(
+        for (id, _) in waiting.sorted(by: { SidecarCore.isReplicaMoreLikelyToRespond($0, than: $1) }).prefix(
             freeReplicaSlots)
         {
             connectReplica(id)
@@ -134,11 +134,11 @@ extension SidecarCore {
     }
 
     /// Revokes the replication permit of a link that is being removed, and schedules a redial.
-    mutating func forgetReplica(on id: LinkID) {
+    mutating func handleReplicaLinkClosed(_ id: LinkID) {
         retrySubscriberDial(on: id)
         links[id]?.replicaPermit?.revoke()
         links[id]?.replicaPermit = nil
-        guard let peer = dialledReplica(of: id) ?? replica(at: id), var replica = replicas[peer] else {
+        guard let peer = dialledReplica(of: id) ?? replicaID(on: id), var replica = replicas[peer] else {
             return
         }
         if replica.link == id { replica.link = nil }
@@ -164,7 +164,7 @@ extension SidecarCore {
     // MARK: Authorization of replication
 
     /// Returns the replica at the other end of a session, or nil if the peer isn't another member of this instance's replica group.
-    func replica(at id: LinkID) -> InstanceID? {
+    func replicaID(on id: LinkID) -> InstanceID? {
         guard let link = links[id], link.peer?.workload == configuration.workload,
             let certificate = link.session?.certificate.contents, let own = credential?.certificate.contents,
             let theirs = certificate.replica, let ours = own.replica, theirs.group == ours.group,
@@ -174,18 +174,18 @@ extension SidecarCore {
     }
 
     private func replicaLinks(to peer: InstanceID) -> [LinkID] {
-        links.keys.filter { replica(at: $0) == peer }.sorted()
+        links.keys.filter { replicaID(on: $0) == peer }.sorted()
     }
 
     /// Reauthorizes replication on all sessions, reports changes in reachability, and retries the channel subscribers.
     mutating func reauthorizeReplicas() {
-        decideChannels()
+        connectToSubscribers()
         guard isReplica else { return }
         for id in links.keys.sorted() {
-            guard replica(at: id) != nil, let peer = links[id]?.peer else { continue }
+            guard replicaID(on: id) != nil, let peer = links[id]?.peer else { continue }
             let decision = authorizer.mayReplicate(peer, at: now)
             switch (decision.isAllowed, links[id]?.replicaPermit) {
-            case (true, let permit?): permit.confirm()
+            case (true, let permit?): permit.revalidate()
             case (true, nil): links[id]?.replicaPermit = authorizer.permit(for: decision)
             case (false, let permit?):
                 permit.revoke()
@@ -202,8 +202,8 @@ extension SidecarCore {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
         else { return reauthorizeReplicas() }
-        permit.confirm()
-        decideChannels()
+        permit.revalidate()
+        connectToSubscribers()
     }
 
     /// Reports all reachable replicas to the state store that has just started.
@@ -215,13 +215,13 @@ extension SidecarCore {
     /// Closes the replica sessions, so that peers reconnect and send a hello to the restarted store.
     mutating func handleStateStoreStop() {
         isStateRunning = false
-        for id in links.keys.sorted() where replica(at: id) != nil { close(id, .sessionLost) }
+        for id in links.keys.sorted() where replicaID(on: id) != nil { closeSession(id, .sessionLost) }
     }
 
     private mutating func updateReachableReplicas() {
         var open: [InstanceID: LinkID] = [:]
         for id in links.keys.sorted() where links[id]?.replicaPermit != nil {
-            guard let peer = replica(at: id) else { continue }
+            guard let peer = replicaID(on: id) else { continue }
             if let other = open[peer], links[other]?.isRetired == false || links[id]?.isRetired == true {
                 continue
             }
@@ -250,7 +250,7 @@ extension SidecarCore {
     /// - Parameters:
     ///   - peers: the maximum number of connected replicas.
     ///   - known: the maximum number of stored announcements.
-    package mutating func limitReplicas(peers: Int, known: Int) {
+    package mutating func setReplicaLimits(connected peers: Int, announced known: Int) {
         replicaPeersMaximum = peers
         knownReplicasMaximum = known
     }
@@ -263,28 +263,28 @@ extension SidecarCore {
 
     /// Sends a message to a replica. Drops it if the replica is unreachable, since gossip resends missing
     /// data.
-    mutating func replicate(_ message: [UInt8], to peer: InstanceID) {
+    mutating func sendStateMessage(_ message: [UInt8], to peer: InstanceID) {
         guard message.count <= Limits.stateMessageBytesMaximum else {
             return log(.error, "cannot send state message: too large (\(message.count) bytes)")
         }
         guard let link = reachedReplicas[peer],
-            links[link]?.replicaPermit?.admitSent(message.count) == true
+            links[link]?.replicaPermit?.authorizeAndCountSent(message.count) == true
         else { return }
-        expectReply(of: peer, on: link)
+        noteMessageSentToReplica(peer, on: link)
         effects.append(.send(link, .state(message)))
     }
 
     mutating func handleStateMessage(_ message: [UInt8], on id: LinkID) {
-        guard let peer = replica(at: id) else {
+        guard let peer = replicaID(on: id) else {
             log(
                 .warning,
                 "state from \(links[id]?.peer?.workload.description ?? "a peer") refused: not a replica")
-            return close(id, .protocolError)
+            return closeSession(id, .protocolError)
         }
-        recordReply(of: peer, on: id)
+        recordReplicaReply(from: peer, on: id)
         // Drop a message that arrives before the state store has been notified of its sender. The sender will send the data again.
         guard reachedReplicas[peer] != nil,
-            links[id]?.replicaPermit?.admitReceived(message.count) == true
+            links[id]?.replicaPermit?.authorizeAndCountReceived(message.count) == true
         else { return }
         effects.append(.replicated(message, from: peer))
     }

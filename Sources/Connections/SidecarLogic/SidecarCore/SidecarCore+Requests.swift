@@ -21,7 +21,9 @@ package struct RequestConnectionInfo: Hashable {
 
 extension SidecarCore {
     /// Returns the caller of an inbound flow, the served port that it connected to, and its source endpoint.
-    package func origin(of id: FlowHandle) -> (subject: RequestConnectionInfo, source: Endpoint)? {
+    package func inboundConnectionInfo(of id: FlowHandle) -> (
+        subject: RequestConnectionInfo, source: Endpoint
+    )? {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
@@ -34,13 +36,14 @@ extension SidecarCore {
         )
     }
 
-    package func grant(for subject: RequestConnectionInfo, at now: Now) -> RequestGrant {
-        authorizer.grant(
+    package func requestPermissions(for subject: RequestConnectionInfo, at now: Now) -> HTTPRequestPermissions
+    {
+        authorizer.requestPermissions(
             for: subject.peer, isMarkedOutside: subject.isMarkedOutside, port: subject.port, at: now)
     }
 
     /// Records an HTTP request that timed out in the caller's queue and never reached the callee's sidecar.
-    mutating func recordExpiry(of request: String, _ reason: String, on connection: FlowHandle) {
+    mutating func recordRequestTimeout(of request: String, _ reason: String, on connection: FlowHandle) {
         guard let credential, let flow = balancing.connections[connection] else { return }
         let own = credential.certificate
         let callee = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(flow.workload))
@@ -61,7 +64,7 @@ extension SidecarCore {
     /// Records an HTTP request that was refused, or that would have been refused outside audit mode.
     ///
     /// - Parameter id: the request's flow, which may have closed, or nil for a client of the workload's own published port.
-    mutating func recordRefusal(_ refused: RefusedRequest, on id: FlowHandle?) {
+    mutating func recordRefusedRequest(_ refused: RefusedRequest, on id: FlowHandle?) {
         guard let credential else { return }
         let own = credential.certificate
         let peer = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(refused.peer))

@@ -1,6 +1,6 @@
 // Load balancing across a callee's instances.
 //
-// `InstanceChoice` implements the algorithm. Its inputs come from the policy (traffic splits), from the
+// `InstanceSelector` implements the algorithm. Its inputs come from the policy (traffic splits), from the
 // instance (version in its certificate, host from its issuer, zone in its announcement, load in its verdicts)
 // and from local flows (latency and failures).
 
@@ -11,13 +11,13 @@ import Workloads
 
 extension SidecarCore {
     /// The load-balancing state for a callee.
-    struct CalleeRoutes {
+    struct CalleeBalancingState {
         /// The statistics of each announced or connected instance, per port.
         var statistics: [InstancePort: InstanceStatistics] = [:]
         /// The sequence that distributes flows over the shares of a traffic split. Created for the first flow that is subject to
         /// a split.
         var spread: TrafficSplitSequence?
-        var subsets: [Subset: SubsetRoute] = [:]
+        var subsets: [InstanceSubset: SubsetRoute] = [:]
     }
 
     struct InstancePort: Hashable {
@@ -25,7 +25,7 @@ extension SidecarCore {
         var port: ServicePort
     }
 
-    struct LinkRoute {
+    struct SessionRoutingInfo {
         var version: VersionPrefix?
         /// The peer's description of its instance, or nil if the instance has no address of its own.
         var statement: InstanceAddressInfo?
@@ -37,9 +37,9 @@ extension SidecarCore {
         var reportedLoad: (load: InstanceLoad, others: Int, at: MonotonicTime)?
     }
 
-    struct FlowRoute {
+    struct FlowRoutingInfo {
         /// The subset of the callee's instances to which the flow is restricted, or nil for all instances.
-        var subset: Subset?
+        var subset: InstanceSubset?
         /// The balanced connection that this upstream flow serves, and the instance that the HTTP process has chosen. Nil for
         /// other flows.
         var connection: FlowHandle?
@@ -60,35 +60,37 @@ extension SidecarCore {
     /// Chooses among the instances that can accept the flow immediately.
     mutating func chooseInstance(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
-        if let preferred = preferredInstance(of: flow) { return preferred }
-        let all = candidates(for: flow)
+        if let preferred = preferredInstanceLink(of: flow) { return preferred }
+        let all = candidateInstances(for: flow)
         guard all.count > 1 else { return all.first?.link }
         var split: (shares: VersionShares, point: UInt64)?
         if flow.route.subset?.isVersion != true, let shares = splits[flow.workload] {
-            let point = flow.route.point ?? nextSplitPoint(of: flow.workload)
+            let point = flow.route.point ?? nextTrafficSplitPoint(of: flow.workload)
             flows[id]?.route.point = point
             split = (shares, point)
         }
-        return InstanceChoice.pick(all, split: split, at: now.monotonic, chances: &chances)?.link
+        return InstanceSelector.selectCandidate(from: all, split: split, at: now.monotonic, using: &chances)?
+            .link
     }
 
-    private func candidates(for flow: Flow) -> [InstanceChoice.Candidate] {
+    private func candidateInstances(for flow: Flow) -> [InstanceSelector.Candidate] {
         (callees[flow.workload]?.sessions ?? []).compactMap { id in
             guard !flow.refusals.contains(id), subsetContains(flow.route.subset, id),
-                availability(flow.port, on: id) == .open
+                portAvailability(flow.port, on: id) == .open
             else { return nil }
-            return candidate(id, flow.workload, flow.port)
+            return candidateInstance(id, flow.workload, flow.port)
         }
     }
 
-    func candidate(
+    func candidateInstance(
         _ id: LinkID, _ name: WorkloadName, _ port: ServicePort
-    ) -> InstanceChoice.Candidate? {
+    ) -> InstanceSelector.Candidate? {
         guard let link = links[id], let instance = link.session?.certificate.instance else { return nil }
         let place = InstancePort(instance: instance, port: port)
-        return InstanceChoice.Candidate(
+        return InstanceSelector.Candidate(
             link: id, locality: locality(of: id), version: link.route.version,
-            experience: countingTrialSuccess(callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
+            experience: statisticsCountingOpenTrialFlow(
+                callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
             others: link.route.reportedLoad.map { reportedLoad in
                 Double(reportedLoad.others)
                     / (1 + (now.monotonic - reportedLoad.at).seconds / InstanceStatistics.memory.seconds)
@@ -97,7 +99,7 @@ extension SidecarCore {
 
     /// Returns the statistics, updated with a success if the instance's trial flow has received a response but is still open. An
     /// instance that is excluded from load balancing gets a trial flow to test whether it has recovered.
-    private func countingTrialSuccess(_ experience: InstanceStatistics) -> InstanceStatistics {
+    private func statisticsCountingOpenTrialFlow(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
         }
@@ -106,16 +108,16 @@ extension SidecarCore {
         return experience
     }
 
-    mutating func nextSplitPoint(of name: WorkloadName) -> UInt64 {
-        var spread = callees[name]?.routes.spread ?? makeSplitSequence(of: name)
+    mutating func nextTrafficSplitPoint(of name: WorkloadName) -> UInt64 {
+        var spread = callees[name]?.routes.spread ?? makeTrafficSplitSequence(of: name)
         defer { callees[name]?.routes.spread = spread }
-        return spread.next()
+        return spread.nextPoint()
     }
 
     /// Creates the sequence that distributes flows over a traffic split. The start depends on the number that the callee assigned
     /// to this caller, or is random if there is none. The number comes from the instance with the lowest ID, so that all callers
     /// share one numbering.
-    private mutating func makeSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
+    private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
                 let instance = link.session?.certificate.instance

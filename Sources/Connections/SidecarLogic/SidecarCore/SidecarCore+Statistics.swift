@@ -44,9 +44,9 @@ extension SidecarCore {
     mutating func trackFlowEnd(_ id: FlowHandle, _ reason: CloseReason) {
         recordLatency(id)
         guard let flow = flows[id], let target = flow.route.target else { return }
-        if let failure = instanceFailure(of: flow, reason) {
+        if let failure = instanceFailureReason(of: flow, reason) {
             var isOut = false
-            updateStatistics(of: target, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
+            updateStatistics(of: target, flow.workload) { isOut = $0.recordFailure(id, failure, at: $1) }
             if isOut {
                 log(
                     .warning,
@@ -58,7 +58,7 @@ extension SidecarCore {
     }
 
     /// Returns why the closed flow counts as a failure of its instance, or nil if it doesn't.
-    private func instanceFailure(of flow: Flow, _ reason: CloseReason) -> String? {
+    private func instanceFailureReason(of flow: Flow, _ reason: CloseReason) -> String? {
         guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
         guard let acceptedAt = flow.route.acceptedAt else {
             switch reason {
@@ -110,26 +110,26 @@ extension SidecarCore {
     // MARK: Load
 
     /// Assigns a sequence number to a calling peer, unless it already has one.
-    mutating func assignCallerNumber(_ id: LinkID) {
+    mutating func assignCallerSequenceNumber(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount
         callerCount &+= 1
     }
 
-    func load(reportedOn link: Link) -> InstanceLoad {
+    func ownLoadReport(for link: Link) -> InstanceLoad {
         InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
     }
 
     /// Reports this instance's load to a caller if it differs significantly from the last report.
     mutating func reportLoad(on id: LinkID) {
         guard let link = links[id], link.sentVerdicts != nil,
-            load(reportedOn: link).differsSignificantly(from: link.sentVerdicts?.load)
+            ownLoadReport(for: link).differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
         sendVerdicts(on: id)
     }
 
     /// Stores the load that a callee's instance reports.
-    mutating func receive(_ load: InstanceLoad?, on id: LinkID) {
+    mutating func handleLoadReport(_ load: InstanceLoad?, on id: LinkID) {
         guard let load, let link = links[id] else { return }
         links[id]?.route.reportedLoad = (load, max(0, Int(load.flows) - link.flows.count), now.monotonic)
     }

@@ -15,7 +15,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    enum Subset: Hashable, Comparable {
+    enum InstanceSubset: Hashable, Comparable {
         case version(VersionPrefix)
         case instance(InstanceAddressTag)
         case ownHost
@@ -37,12 +37,12 @@ extension SidecarCore {
     // MARK: Members
 
     /// Returns the subset that an address represents, or nil for a whole workload's address.
-    func subset(at address: UInt32) -> Subset? {
+    func subset(at address: UInt32) -> InstanceSubset? {
         addresses?.instanceTag(at: address).map { .instance($0) }
             ?? addresses?.version(at: address).map { .version($0) }
     }
 
-    func subsetContains(_ subset: Subset?, _ id: LinkID) -> Bool {
+    func subsetContains(_ subset: InstanceSubset?, _ id: LinkID) -> Bool {
         switch subset {
         case nil: true
         case .version(let version)?: links[id]?.route.version.map(version.covers) ?? false
@@ -51,7 +51,7 @@ extension SidecarCore {
         }
     }
 
-    private func subsetContains(_ subset: Subset, _ provider: AnnouncedInstance) -> Bool {
+    private func subsetContains(_ subset: InstanceSubset, _ provider: AnnouncedInstance) -> Bool {
         switch subset {
         case .version(let version):
             version.covers(VersionPrefix(stated: provider.certificate.workloadVersion))
@@ -62,17 +62,19 @@ extension SidecarCore {
 
     /// Returns the callee's sessions in `subset`, or all of them if it is nil. Sessions of instances that share a label are
     /// sorted by instance ID.
-    func sessions(of name: WorkloadName, in subset: Subset?) -> [LinkID] {
+    func sessions(of name: WorkloadName, in subset: InstanceSubset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
         let members: [LinkID] = all.filter { subsetContains(subset, $0) }
         guard subset.isInstance, members.count > 1 else { return members }
-        func id(_ link: LinkID) -> [UInt8] { links[link]?.session?.certificate.instance?.bytes ?? [] }
-        return members.sorted { id($0).lexicographicallyPrecedes(id($1)) }
+        func instanceIDBytes(_ link: LinkID) -> [UInt8] {
+            links[link]?.session?.certificate.instance?.bytes ?? []
+        }
+        return members.sorted { instanceIDBytes($0).lexicographicallyPrecedes(instanceIDBytes($1)) }
     }
 
     /// Whether any instance in the subset is announced or connected.
-    func hasInstance(_ subset: Subset, of name: WorkloadName) -> Bool {
+    func hasInstance(_ subset: InstanceSubset, of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.contains { subsetContains(subset, $0) }
             || callee.providers.values.contains { subsetContains(subset, $0) }
@@ -85,7 +87,7 @@ extension SidecarCore {
         -> [InstanceID]
     {
         guard !others.isEmpty, let callee = callees[name] else { return [] }
-        let wanted: [Subset] =
+        let wanted: [InstanceSubset] =
             versionsWithTrafficShare(of: name).map { .version($0) }
             + callee.routes.subsets.filter { $0.value.isWanted || !$0.value.awaited.isEmpty }.keys.sorted()
         var coming: [InstanceID] = dialled + callee.providers.filter { $0.value.link != nil }.keys
@@ -106,11 +108,11 @@ extension SidecarCore {
     }
 
     /// Marks a subset as in use, and connects to it.
-    mutating func startUsingSubset(_ subset: Subset, of name: WorkloadName) {
+    mutating func startUsingSubset(_ subset: InstanceSubset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
         refreshListeners(of: name)
-        connect(name)
+        connectToCallee(name)
     }
 
     // MARK: Listeners
@@ -120,7 +122,7 @@ extension SidecarCore {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
             guard let address = route.address else { continue }
-            let reported = ports(of: name, in: subset).filter { $0.verdict == .allow }
+            let reported = mergedPortVerdicts(of: name, in: subset).filter { $0.verdict == .allow }
             var wanted = Set(reported.map(\.port).filter(callee.interest.covers)).union(route.awaited)
             if isStopping || !route.isWanted && wanted.count > Limits.eagerListenersMaximum { wanted = [] }
             changeListeners(at: address, from: route.listeners, to: wanted)

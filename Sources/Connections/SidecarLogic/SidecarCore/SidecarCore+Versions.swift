@@ -16,7 +16,7 @@ extension SidecarCore {
         let before = splits
         splits = Dictionary(stated.map { ($0.workload, VersionShares($0)) }) { first, _ in first }
         for name in Set(before.keys).union(splits.keys) where before[name]?.since != splits[name]?.since {
-            connect(name)
+            connectToCallee(name)
         }
     }
 
@@ -29,7 +29,7 @@ extension SidecarCore {
 
     /// Returns a version's address, assigning one if needed. Returns nil if no instance runs the version, or if no more addresses
     /// can be assigned.
-    mutating func address(of version: VersionPrefix, of name: WorkloadName) -> UInt32? {
+    mutating func assignVersionAddress(_ version: VersionPrefix, of name: WorkloadName) -> UInt32? {
         guard let callee = callees[name], hasInstance(.version(version), of: name) else { return nil }
         if let known = callee.routes.subsets[.version(version)] { return known.address }
         guard callee.routes.subsets.keys.count(where: \.isVersion) < Limits.versionNamesMaximum,

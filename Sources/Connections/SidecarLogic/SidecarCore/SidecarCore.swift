@@ -69,8 +69,8 @@ package struct SidecarCore {
     /// Whether the state store is running and receives replica events.
     var isStateRunning = false
     var replicaTopic: TopicID?
-    var channels = Channels()
-    var balancing = Balancing()
+    var channels = PubSubState()
+    var balancing = HTTPBalancingState()
     var queries: [DNSQueryID: PendingNameQuery] = [:]
     /// Whether the I/O layer has reported that the datapath supports IPv6, and IPv6 listeners are enabled.
     var hasIPv6 = false
@@ -83,7 +83,7 @@ package struct SidecarCore {
     /// address.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
-    var egressNames = EgressNames()
+    var egressNames = EgressLookupTable()
     /// The DNS search list for short names.
     package var searchDomains: [String] = []
     /// Whether egress is blocked because this sidecar's certificate is revoked.
@@ -106,7 +106,7 @@ package struct SidecarCore {
     /// The authorization data of the flows that the current input has cut, for those whose sockets may still deliver received bytes.
     var cutSubjects: [FlowHandle: FlowAuthorizationContext] = [:]
     /// The state of the policy exchange with peers and the node. Nil until the first certificate arrives.
-    var exchange: PolicyExchange<PolicyPeer>?
+    var exchange: PolicyExchange<PolicySource>?
     /// Whether the policy deadline was extended once, because the policy was still loading.
     var isPolicyDeadlineExtended = false
     /// The parsed policy, set only while `policyRead` is being handled.
@@ -116,7 +116,7 @@ package struct SidecarCore {
     /// Whether the I/O layer can't write flow records as fast as they are produced.
     package internal(set) var isRecordingPressed = false
     /// The workload's refused name lookups and connection attempts.
-    package internal(set) var refusals = RefusalTable()
+    package internal(set) var refusals = RefusedAttemptCounter()
     /// Whether the I/O layer reports connections that found no listener.
     var seesRefusedDials = false
     /// The sequence number of the last port query.
@@ -166,7 +166,7 @@ package struct SidecarCore {
         case question(WorkloadName)
         case livenessProbe(LinkID)
         case replicaProbe(LinkID)
-        indirect case successor(WorkloadName, Subset?)
+        indirect case successor(WorkloadName, InstanceSubset?)
         case instanceDial(HeldDialID)
 
         /// A fast hash for the three timers that every flow sets and removes; see `SequentialIdentifier`.
@@ -191,7 +191,7 @@ package struct SidecarCore {
     ///   - addresses: the address table saved by the previous sidecar process; ignored if malformed.
     package init(
         configuration: WorkloadConfiguration, instance: InstanceID, incarnation: UInt64,
-        addresses: [UInt8]?, gate: DecisionGate = DecisionGate(), now: Now
+        addresses: [UInt8]?, gate: DecisionEpochCounter = DecisionEpochCounter(), now: Now
     ) {
         self.instance = instance
         self.incarnation = incarnation
@@ -241,29 +241,29 @@ package struct SidecarCore {
 
     private mutating func handle(_ input: Input) {
         switch input {
-        case .credential(let credential): adopt(credential)
+        case .credential(let credential): adoptCredential(credential)
         case .renewalFailed(let problem): handleRenewalFailure(problem)
         case .policy(let bytes): handleStoredPolicy(bytes)
         case .policyRead(let result, let head): handleParsedPolicy(result, as: head)
         case .beacon(let bytes): handleBeacon(bytes)
         case .nodePolicy(let message): handlePolicyMessage(message, from: .node)
         case .listening(let endpoints, let relays, let callable, let zone):
-            announce(at: OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
+            announceEndpoints(OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
         case .detours(let places, let isOpen): detours = FallbackRelays(endpoints: places, isOpen: isOpen)
         case .configuration(let configuration): applyConfiguration(configuration)
         case .hasIPv6:
             (wantsIPv6, portProxyInputs) = (true, nil)
             enableIPv6()
-        case .nodeConnected: nodeConnected()
+        case .nodeConnected: handleNodeConnected()
         case .announcement(let bytes, let certificates): handleAnnouncement(bytes, certificates)
         case .tombstone(let bytes): handleTombstone(bytes)
         case .callRequested(let sealed, let issuer, let places): handleCallbackRequest(sealed, issuer, places)
         case .nameQuery(let query, let question): handleNameQuery(query, question)
         case .wanted(let name): startUsingCallee(name)
         case .seesRefusedDials: seesRefusedDials = true
-        case .dialHeld(let id, let dial): handleHeldDial(id, dial)
+        case .dialHeld(let id, let dial): handlePausedConnectionAttempt(id, dial)
         case .portsSeen(let link): answerPortQuery(by: link)
-        case .dialRefused(let dial): recordRefusal(dial)
+        case .dialRefused(let dial): recordRefusedDial(dial)
         case .pinged(let address): handlePing(address)
         case .workloadDialled(let flow, let source, let destination, let flowProtocol):
             handleOutboundOpen(flow, source, destination, flowProtocol)
@@ -273,10 +273,10 @@ package struct SidecarCore {
         case .frame(let link, let frame): handleFrame(frame, on: link)
         case .inboundOpen(let flow, let link, let stream, let open):
             handleInboundOpen(flow, link, stream, open)
-        case .streamOpened(let flow, let stream): streamOpened(flow, stream)
-        case .offerFailed(let flow, let link, let reason): handleOfferFailure(flow, link, reason)
+        case .streamOpened(let flow, let stream): handleStreamOpened(flow, stream)
+        case .offerFailed(let flow, let link, let reason): handleStreamOfferFailure(flow, link, reason)
         case .delivered(let flow): handleFlowDelivered(flow)
-        case .deliveryFailed(let flow, let reason): deliveryFailed(flow, reason)
+        case .deliveryFailed(let flow, let reason): handleDeliveryFailure(flow, reason)
         case .flowEnded(let flow, let reason): handleFlowEnded(flow, reason)
         case .lookedUp(let host, let result): handleLookupResult(host, result)
         case .egressAttempted(let source, let destination, let flowProtocol, let isAllowed):
@@ -288,16 +288,16 @@ package struct SidecarCore {
         case .probed(let port, let isUp): handleProbeResult(port, isUp)
         case .stateBegan: handleStateStoreStart()
         case .stateEnded: handleStateStoreStop()
-        case .replicate(let message, let replica): replicate(message, to: replica)
+        case .replicate(let message, let replica): sendStateMessage(message, to: replica)
         case .cameToPortProxy(let reports): handlePortProxyReports(reports)
-        case .requestRefused(let refused, let flow): recordRefusal(refused, on: flow)
-        case .requestRevoked(let flow): cut(flow, .policy, notifyPeer: true)
+        case .requestRefused(let refused, let flow): recordRefusedRequest(refused, on: flow)
+        case .requestRevoked(let flow): cutFlow(flow, .policy, notifyPeer: true)
         case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
-        case .balancing(let input): handleBalancing(input)
+        case .balancing(let input): handleBalancingInput(input)
         case .leaving: announceReplacement()
         case .programExited: startDraining()
-        case .cutCalls(let name, let port): cutCalls(to: name, port)
-        case .listens(let listeners): updateListeningPorts(on: listeners)
+        case .cutCalls(let name, let port): cutOutboundFlows(to: name, port)
+        case .listens(let listeners): updateServedPorts(from: listeners)
         case .recordsPressed(let isPressed): setRecordQueueFull(isPressed)
         case .clockStepped: handleClockStep()
         case .readiness(let isReady): setReadiness(isReady)
@@ -310,9 +310,9 @@ package struct SidecarCore {
         while let timer = timers.popDue(at: now.monotonic) {
             switch timer {
             case .query(let query): handleNameQueryTimeout(query)
-            case .wait(let flow): cut(flow, .unreachable, notifyPeer: true)
+            case .wait(let flow): cutFlow(flow, .unreachable, notifyPeer: true)
             case .minute(let flow): writeInterimFlowRecord(flow)
-            case .redial(let callee, _): connect(callee)
+            case .redial(let callee, _): connectToCallee(callee)
             case .discoveryGrace(let callee): handleDiscoveryTimeout(callee)
             case .answer(let flow): handleAcceptTimeout(flow)
             case .redialReplica(let instance): connectReplica(instance)
@@ -326,9 +326,9 @@ package struct SidecarCore {
             case .ownExpiry: checkOwnCertificateExpiry()
             case .retirement(let link): closeRetiredSessionIfIdle(link)
             case .probe(let port): handleProbeTimer(port)
-            case .renewal: requestRenewal()
+            case .renewal: requestCertificateRenewal()
             case .renewalAlarm: warnIfRenewalIsOverdue()
-            case .announcement: register()
+            case .announcement: registerWithNode()
             case .policyAnswer: handlePolicyFetchTimeout()
             case .policyChange: handlePolicyChangeTimer()
             case .policyFloor: enforceMinimumPolicy()
@@ -369,15 +369,15 @@ extension SidecarCore {
         var waiting: [FlowHandle] = []
         /// The error of the last dial, until one succeeds.
         var problem: String?
-        var routes = CalleeRoutes()
-        var held = HeldDials()
+        var routes = CalleeBalancingState()
+        var held = PausedConnectionAttempts()
         /// The ports of an instance that is being replaced. Flows to them wait for the replacement.
         var awaited: Set<ServicePort> = []
     }
 
     /// A DNS query whose answer is delayed until the callee has reported which ports it allows.
     struct PendingNameQuery {
-        enum Subject {
+        enum QueriedName {
             /// The workload, with the name as the program queried it.
             case workload(String)
             case version(VersionPrefix)
@@ -387,7 +387,7 @@ extension SidecarCore {
         }
 
         var name: WorkloadName
-        var subject: Subject
+        var subject: QueriedName
         var wantsV6: Bool
     }
 
@@ -433,7 +433,7 @@ extension SidecarCore {
         var establishedAt: MonotonicTime
         /// The number of failed dials before this session. The count is restored if the peer refuses this workload.
         var earlierFailures: UInt64 = 0
-        var path = LinkPath.direct
+        var path = SessionConnectionPath.direct
         /// The reason why the session doesn't use the direct path, or nil if it does.
         var obstacle: String?
         /// Whether another session with the same instance has superseded this one; see `retireSession`.
@@ -446,13 +446,13 @@ extension SidecarCore {
         var question: PortQuery?
         /// Whether the peer has ever replied to a port query with the query's number.
         var supportsPortQueries = false
-        var sentVerdicts: Verdicts?
+        var sentVerdicts: PortVerdicts?
         /// The peer's latest verdicts (allow, deny or down) for the ports that this workload calls. Nil until the first arrive.
-        var verdicts: Verdicts?
-        var liveness = Liveness()
-        var initialAddresses = InitialAddresses()
+        var verdicts: PortVerdicts?
+        var liveness = SessionLiveness()
+        var initialAddresses = AddressesAtSessionStart()
         var flows: [StreamID: FlowHandle] = [:]
-        var route = LinkRoute()
+        var route = SessionRoutingInfo()
         /// The authorization to replicate this workload's state store over the session, or nil if the session carries no state.
         var replicaPermit: FlowPermit?
         /// When the wait for a message from the remote replica started.
@@ -484,7 +484,7 @@ extension SidecarCore {
         var refusal: CloseReason?
         var rule = ""
         var since: MonotonicTime
-        var route = FlowRoute()
+        var route = FlowRoutingInfo()
         /// The `publish` entry that the client connected through, or nil for the program's own flows.
         var publication: PortPublication?
         /// Whether the caller has marked this inbound flow as coming from an outside client.

@@ -9,7 +9,7 @@ import SidecarProtocol
 import Workloads
 
 /// The workload instance that emits the spans.
-package struct SpanSource: Hashable, Sendable {
+package struct SpanEmitter: Hashable, Sendable {
     package var workload: WorkloadName
     package var version: String
     package var instance: InstanceID
@@ -23,7 +23,7 @@ package struct SpanSource: Hashable, Sendable {
 
 package enum FlowSpans {
     /// Returns whether a record is exported as a span. Spans describe flows that have closed or were refused.
-    package static func isSpan(_ record: FlowRecord) -> Bool {
+    package static func isExportedAsSpan(_ record: FlowRecord) -> Bool {
         switch record.event {
         case .close, .refused: true
         // A denied name lookup, which has port 0, is not a flow.
@@ -33,19 +33,19 @@ package enum FlowSpans {
     }
 
     /// Returns the body of `POST /v1/traces` (opentelemetry-proto, `trace_service.proto` and `trace.proto`).
-    package static func encodeExportRequest(_ records: [FlowRecord], from source: SpanSource) -> [UInt8] {
+    package static func encodeExportRequest(_ records: [FlowRecord], from source: SpanEmitter) -> [UInt8] {
         var request = ProtobufWriter()
-        request.field(1) { resourceSpans in
-            resourceSpans.field(1) { resource in
-                resource.attribute(1, "service.name", source.workload.name)
-                resource.attribute(1, "service.namespace", source.workload.namespace)
-                resource.attribute(1, "service.version", source.version)
-                resource.attribute(1, "service.instance.id", source.instance.description)
+        request.writeField(1) { resourceSpans in
+            resourceSpans.writeField(1) { resource in
+                resource.writeAttribute(1, "service.name", source.workload.name)
+                resource.writeAttribute(1, "service.namespace", source.workload.namespace)
+                resource.writeAttribute(1, "service.version", source.version)
+                resource.writeAttribute(1, "service.instance.id", source.instance.description)
             }
-            resourceSpans.field(2) { scopeSpans in
-                scopeSpans.field(1) { $0.field(1, text: "mesh") }
-                for record in records where isSpan(record) {
-                    scopeSpans.field(2) { $0.write(record, of: source) }
+            resourceSpans.writeField(2) { scopeSpans in
+                scopeSpans.writeField(1) { $0.writeField(1, text: "mesh") }
+                for record in records where isExportedAsSpan(record) {
+                    scopeSpans.writeField(2) { $0.writeSpan(record, of: source) }
                 }
             }
         }
@@ -53,7 +53,7 @@ package enum FlowSpans {
     }
 
     /// Returns the record's 16-byte trace ID. The ID must not be all zeros, which means no trace.
-    package static func traceID(of record: FlowRecord, source: SpanSource) -> [UInt8] {
+    package static func traceID(of record: FlowRecord, source: SpanEmitter) -> [UInt8] {
         if let flow = record.flow { return flow.bytes }
         // Without a session the two ends share no flow ID, so derive a trace ID that only this end uses.
         let told =
@@ -70,67 +70,69 @@ package enum FlowSpans {
 }
 
 extension ProtobufWriter {
-    fileprivate mutating func attribute(_ number: UInt64, _ key: String, _ text: String) {
-        field(number) { pair in
-            pair.field(1, text: key)
-            pair.field(2) { $0.field(1, text: text) }
+    fileprivate mutating func writeAttribute(_ number: UInt64, _ key: String, _ text: String) {
+        writeField(number) { pair in
+            pair.writeField(1, text: key)
+            pair.writeField(2) { $0.writeField(1, text: text) }
         }
     }
 
-    private mutating func attribute(_ number: UInt64, _ key: String, _ value: UInt64) {
-        field(number) { pair in
-            pair.field(1, text: key)
-            pair.field(2) { $0.field(3, varint: value) }
+    private mutating func writeAttribute(_ number: UInt64, _ key: String, _ value: UInt64) {
+        writeField(number) { pair in
+            pair.writeField(1, text: key)
+            pair.writeField(2) { $0.writeField(3, varint: value) }
         }
     }
 
     /// Writes an OTLP `Span`.
-    fileprivate mutating func write(_ record: FlowRecord, of source: SpanSource) {
+    fileprivate mutating func writeSpan(_ record: FlowRecord, of source: SpanEmitter) {
         let trace = FlowSpans.traceID(of: record, source: source)
         let isCaller = record.direction == .outbound
-        field(1, bytes: trace)
-        field(2, bytes: FlowSpans.spanID(trace, record.direction))
-        if !isCaller, record.flow != nil { field(4, bytes: FlowSpans.spanID(trace, .outbound)) }
-        field(5, text: "\(record.port) \(record.destination.identity.isEmpty ? "egress" : "flow")")
+        writeField(1, bytes: trace)
+        writeField(2, bytes: FlowSpans.spanID(trace, record.direction))
+        if !isCaller, record.flow != nil { writeField(4, bytes: FlowSpans.spanID(trace, .outbound)) }
+        writeField(5, text: "\(record.port) \(record.destination.identity.isEmpty ? "egress" : "flow")")
         // The span kind: 3 is SPAN_KIND_CLIENT, and 2 is SPAN_KIND_SERVER.
-        field(6, varint: isCaller ? 3 : 2)
+        writeField(6, varint: isCaller ? 3 : 2)
         let end = UInt64(clamping: record.time.milliseconds)
         let start = end - min(end, record.durationMilliseconds)
-        field(7, fixed64: FlowSpans.nanoseconds(start))
-        field(8, fixed64: FlowSpans.nanoseconds(end))
+        writeField(7, fixed64: FlowSpans.nanoseconds(fromMilliseconds: start))
+        writeField(8, fixed64: FlowSpans.nanoseconds(fromMilliseconds: end))
         writeAttributes(of: record)
         guard let reason = record.reason, reason != .finished else { return }
-        field(15) { status in
-            status.field(2, text: reason.name)
+        writeField(15) { status in
+            status.writeField(2, text: reason.name)
             // Set STATUS_CODE_ERROR, except if the workload reset its own flow or left it idle, which isn't a mesh error.
-            if reason != .workloadReset, reason != .idle { status.field(3, varint: 2) }
+            if reason != .workloadReset, reason != .idle { status.writeField(3, varint: 2) }
         }
     }
 
     private mutating func writeAttributes(of record: FlowRecord) {
-        attribute(9, "network.transport", record.port.protocol.description)
-        attribute(9, "server.port", UInt64(record.port.port))
-        attribute(9, "mesh.event", record.event.rawValue)
-        attribute(9, "mesh.direction", record.direction.rawValue)
-        attribute(9, "mesh.source.identity", record.source.identity)
-        attribute(9, "mesh.source.version", record.source.version)
-        attribute(9, "mesh.destination.identity", record.destination.identity)
-        attribute(9, "mesh.destination.version", record.destination.version)
-        if let endpoint = record.source.endpoint { attribute(9, "mesh.source.address", endpoint.description) }
-        if let endpoint = record.destination.endpoint {
-            attribute(9, "mesh.destination.address", endpoint.description)
+        writeAttribute(9, "network.transport", record.port.protocol.description)
+        writeAttribute(9, "server.port", UInt64(record.port.port))
+        writeAttribute(9, "mesh.event", record.event.rawValue)
+        writeAttribute(9, "mesh.direction", record.direction.rawValue)
+        writeAttribute(9, "mesh.source.identity", record.source.identity)
+        writeAttribute(9, "mesh.source.version", record.source.version)
+        writeAttribute(9, "mesh.destination.identity", record.destination.identity)
+        writeAttribute(9, "mesh.destination.version", record.destination.version)
+        if let endpoint = record.source.endpoint {
+            writeAttribute(9, "mesh.source.address", endpoint.description)
         }
-        attribute(9, "mesh.verdict", record.isAllowed ? "allow" : "deny")
-        attribute(9, "mesh.rule", record.rule)
-        attribute(9, "mesh.policy.epoch", record.head.epoch)
-        attribute(9, "mesh.bytes_sent", record.bytesSent)
-        attribute(9, "mesh.bytes_received", record.bytesReceived)
-        if let reason = record.reason { attribute(9, "mesh.reason", reason.name) }
+        if let endpoint = record.destination.endpoint {
+            writeAttribute(9, "mesh.destination.address", endpoint.description)
+        }
+        writeAttribute(9, "mesh.verdict", record.isAllowed ? "allow" : "deny")
+        writeAttribute(9, "mesh.rule", record.rule)
+        writeAttribute(9, "mesh.policy.epoch", record.head.epoch)
+        writeAttribute(9, "mesh.bytes_sent", record.bytesSent)
+        writeAttribute(9, "mesh.bytes_received", record.bytesReceived)
+        if let reason = record.reason { writeAttribute(9, "mesh.reason", reason.name) }
     }
 }
 
 extension FlowSpans {
-    fileprivate static func nanoseconds(_ milliseconds: UInt64) -> UInt64 {
+    fileprivate static func nanoseconds(fromMilliseconds milliseconds: UInt64) -> UInt64 {
         milliseconds.multipliedReportingOverflow(by: 1_000_000).overflow ? .max : milliseconds * 1_000_000
     }
 }

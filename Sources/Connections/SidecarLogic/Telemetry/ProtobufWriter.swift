@@ -10,35 +10,39 @@ package struct ProtobufWriter: Sendable {
         case lengthDelimited = 2
     }
 
-    package mutating func field(_ number: UInt64, varint value: UInt64) {
-        tag(number, .varint)
-        varint(value)
+    package mutating func writeField(_ number: UInt64, varint value: UInt64) {
+        writeTag(number, .varint)
+        writeVarint(value)
     }
 
-    package mutating func field(_ number: UInt64, fixed64 value: UInt64) {
-        tag(number, .fixed64)
+    package mutating func writeField(_ number: UInt64, fixed64 value: UInt64) {
+        writeTag(number, .fixed64)
         for shift in stride(from: 0, to: 64, by: 8) {
             bytes.append(UInt8(truncatingIfNeeded: value >> UInt64(shift)))
         }
     }
 
-    package mutating func field(_ number: UInt64, bytes value: [UInt8]) {
-        tag(number, .lengthDelimited)
-        varint(UInt64(value.count))
+    package mutating func writeField(_ number: UInt64, bytes value: [UInt8]) {
+        writeTag(number, .lengthDelimited)
+        writeVarint(UInt64(value.count))
         bytes += value
     }
 
-    package mutating func field(_ number: UInt64, text: String) { field(number, bytes: Array(text.utf8)) }
-
-    package mutating func field(_ number: UInt64, message body: (inout ProtobufWriter) -> Void) {
-        var message = ProtobufWriter()
-        body(&message)
-        field(number, bytes: message.bytes)
+    package mutating func writeField(_ number: UInt64, text: String) {
+        writeField(number, bytes: Array(text.utf8))
     }
 
-    private mutating func tag(_ number: UInt64, _ type: WireType) { varint(number << 3 | type.rawValue) }
+    package mutating func writeField(_ number: UInt64, message body: (inout ProtobufWriter) -> Void) {
+        var message = ProtobufWriter()
+        body(&message)
+        writeField(number, bytes: message.bytes)
+    }
 
-    private mutating func varint(_ value: UInt64) {
+    private mutating func writeTag(_ number: UInt64, _ type: WireType) {
+        writeVarint(number << 3 | type.rawValue)
+    }
+
+    private mutating func writeVarint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
             bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)

@@ -5,7 +5,7 @@ import SidecarProtocol
 
 package struct SpanQueue: Sendable {
     /// The outcome of a request.
-    package enum Reply: Hashable, Sendable {
+    package enum ExportOutcome: Hashable, Sendable {
         case taken
         /// The collector is busy or unreachable, so the same spans must be sent again later.
         case later
@@ -33,7 +33,7 @@ package struct SpanQueue: Sendable {
     /// Queues a record for export, ignoring records that aren't spans. Returns false if the queue is full.
     @discardableResult
     package mutating func append(_ record: FlowRecord, at now: MonotonicTime) -> Bool {
-        guard FlowSpans.isSpan(record) else { return true }
+        guard FlowSpans.isExportedAsSpan(record) else { return true }
         guard waiting.count + sending.count < Limits.spanQueueMaximum else {
             droppedCount &+= 1
             return false
@@ -54,7 +54,9 @@ package struct SpanQueue: Sendable {
     /// Returns the spans for the next request, or an empty array if no request may be sent now.
     ///
     /// - Parameter isLast: whether to send immediately instead of waiting for the deadline.
-    package mutating func takeNextBatch(at now: MonotonicTime, isLast: Bool = false) -> [FlowRecord] {
+    package mutating func takeNextBatch(at now: MonotonicTime, ignoringDeadline isLast: Bool = false)
+        -> [FlowRecord]
+    {
         guard sending.isEmpty, let deadline, isLast || deadline <= now else { return [] }
         sending = Array(waiting.prefix(Limits.spanBatchMaximum))
         waiting.removeFirst(sending.count)
@@ -70,7 +72,8 @@ package struct SpanQueue: Sendable {
     ///   - wait: the retry delay that a busy collector has requested.
     ///   - jitter: a random number that spreads out the retries of a host's sidecars.
     package mutating func handleReply(
-        _ reply: Reply, at now: MonotonicTime, rejected: UInt64 = 0, wait: MonotonicTime.Duration? = nil,
+        _ reply: ExportOutcome, at now: MonotonicTime, rejected: UInt64 = 0,
+        wait: MonotonicTime.Duration? = nil,
         jitter: UInt8 = 0
     ) {
         defer { sending = [] }
@@ -95,7 +98,7 @@ package struct SpanQueue: Sendable {
     }
 
     /// Returns the outcome that an HTTP status code represents (OTLP specification, "OTLP/HTTP Response").
-    package static func reply(status: Int) -> Reply {
+    package static func outcome(forHTTPStatus status: Int) -> ExportOutcome {
         switch status {
         case 200..<300: .taken
         case 429, 502, 503, 504: .later

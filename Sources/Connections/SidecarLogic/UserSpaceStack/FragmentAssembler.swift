@@ -59,13 +59,13 @@ struct FragmentAssembler: Sendable {
         var identification: UInt16
     }
 
-    private struct Partial {
+    private struct PartialDatagram {
         var key: Key
         var bytes: [UInt8]
     }
 
     /// The incomplete datagrams, oldest first.
-    private var partials: [Partial] = []
+    private var partials: [PartialDatagram] = []
 
     /// Adds a fragment. Returns the UDP datagram, with its header, if the fragment completes it.
     mutating func add(_ fragment: IPv4Fragment, in frame: RawSpan) -> [UInt8]? {
@@ -79,11 +79,11 @@ struct FragmentAssembler: Sendable {
         guard fragment.offset == bytes.count, bytes.count + fragment.payload.count <= most else { return nil }
         bytes += frame.copy(fragment.payload)
         guard !fragment.isLast else { return bytes }
-        storePartial(Partial(key: key, bytes: bytes))
+        storePartialDatagram(PartialDatagram(key: key, bytes: bytes))
         return nil
     }
 
-    private mutating func storePartial(_ partial: Partial) {
+    private mutating func storePartialDatagram(_ partial: PartialDatagram) {
         if partials.count >= Limits.stackPartialsMaximum { partials.removeFirst() }
         partials.append(partial)
     }
@@ -91,19 +91,20 @@ struct FragmentAssembler: Sendable {
     /// Undoes the `add` that completed the datagram `whole`, as if its last fragment hadn't arrived.
     mutating func undoReassembly(_ whole: [UInt8], without fragment: IPv4Fragment) {
         let key = Key(destination: fragment.destination, identification: fragment.identification)
-        storePartial(Partial(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
+        storePartialDatagram(PartialDatagram(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
     }
 }
 
 extension UDPDatagram {
     /// Parses a reassembled UDP datagram into its endpoints and payload. Returns nil if the length or checksum is wrong.
-    static func read(
+    static func parse(
         _ bytes: [UInt8], from source: IPv4Address, to destination: IPv4Address
     ) -> (tuple: FourTuple, data: [UInt8])? {
         let span = bytes.span.bytes
         guard bytes.count >= headerCount, Int(span.uint16(4)) == bytes.count else { return nil }
         guard
-            span.uint16(6) == 0 || InternetChecksum.value(of: span, .udp, from: source, to: destination) == 0
+            span.uint16(6) == 0
+                || InternetChecksum.transportChecksum(of: span, .udp, from: source, to: destination) == 0
         else { return nil }
         let tuple = FourTuple(
             source: IPv4Endpoint(source, span.uint16(0)),

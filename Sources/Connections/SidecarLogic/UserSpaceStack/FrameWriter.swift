@@ -32,7 +32,7 @@ package struct FrameWriter: Sendable {
 
     /// Returns an ARP reply that maps `request.target` to the default gateway's MAC address.
     package func arpReply(to request: ARPPacket) -> [UInt8] {
-        arp(
+        arpFrame(
             operation: 2, from: gateway, request.target,
             to: request.senderHardware, request.sender, ethernetTo: workload)
     }
@@ -40,16 +40,17 @@ package struct FrameWriter: Sendable {
     /// Returns the gratuitous ARP frame that the workload would broadcast for `address`. libslirp learns the workload's MAC
     /// address from it.
     package func gratuitousARP(of address: IPv4Address) -> [UInt8] {
-        arp(
+        arpFrame(
             operation: 1, from: workload, address, to: HardwareAddress(number: 0), address,
             ethernetTo: .broadcast)
     }
 
-    private func arp(
+    private func arpFrame(
         operation: UInt16, from hardware: HardwareAddress, _ address: IPv4Address,
         to targetHardware: HardwareAddress, _ target: IPv4Address, ethernetTo: HardwareAddress
     ) -> [UInt8] {
-        var frame = ethernet(from: hardware, to: ethernetTo, type: EthernetFrame.arpType, room: 28)
+        var frame = ethernetHeader(
+            from: hardware, to: ethernetTo, type: EthernetFrame.arpType, payloadCapacity: 28)
         frame.appendBigEndian16(1)
         frame.appendBigEndian16(EthernetFrame.ipv4Type)
         frame.append(6)
@@ -65,17 +66,17 @@ package struct FrameWriter: Sendable {
     // MARK: TCP
 
     /// Returns the RST that answers `segment` (RFC 9293 §3.10.7.1), or nil if the segment is itself a RST.
-    package func reset(answering segment: TCPSegment, of packet: IPv4Packet) -> [UInt8]? {
+    package func resetFrame(answering segment: TCPSegment, of packet: IPv4Packet) -> [UInt8]? {
         guard !segment.flags.contains(.rst) else { return nil }
         let tuple = FourTuple(
             source: IPv4Endpoint(packet.destination, segment.destinationPort),
             destination: IPv4Endpoint(packet.source, segment.sourcePort))
         if segment.flags.contains(.ack) {
-            return tcp(
+            return tcpFrame(
                 tuple, sequence: segment.acknowledgement, acknowledgement: 0, flags: .rst,
                 toWorkload: true)
         }
-        return tcp(
+        return tcpFrame(
             tuple, sequence: 0, acknowledgement: segment.sequence &+ segment.sequenceLength,
             flags: [.rst, .ack], toWorkload: true)
     }
@@ -85,7 +86,7 @@ package struct FrameWriter: Sendable {
     package func resetFrameForWorkload(
         _ flow: FourTuple, sequence: UInt32, acknowledgement: UInt32
     ) -> [UInt8] {
-        tcp(
+        tcpFrame(
             flow.reversed, sequence: sequence, acknowledgement: acknowledgement, flags: [.rst, .ack],
             toWorkload: true)
     }
@@ -93,25 +94,27 @@ package struct FrameWriter: Sendable {
     /// Returns a SYN for the established connection `flow`, whose source is the workload. The SYN provokes a challenge ACK (RFC
     /// 5961 §4.2).
     package func challengeSYNFrame(_ flow: FourTuple) -> [UInt8] {
-        tcp(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
+        tcpFrame(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
     }
 
     /// Returns a RST for libslirp's side of `flow`, whose source is the workload, as if the workload had sent it.
     package func resetFrameForSlirp(_ flow: FourTuple, sequence: UInt32) -> [UInt8] {
-        tcp(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
+        tcpFrame(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
     }
 
     /// Returns a FIN segment without data, from the tuple's source to its destination.
     func finFrame(
         _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, window: UInt16, toWorkload: Bool
     ) -> [UInt8] {
-        tcp(
+        tcpFrame(
             tuple, sequence: sequence, acknowledgement: acknowledgement, flags: [.fin, .ack], window: window,
             toWorkload: toWorkload)
     }
 
     /// Returns a copy of a TCP segment's frame with `flags` cleared. The checksum is adjusted as in RFC 1624.
-    static func clearing(_ flags: TCPSegment.Flags, of packet: IPv4Packet, in frame: RawSpan) -> [UInt8] {
+    static func copyFrameClearingFlags(_ flags: TCPSegment.Flags, of packet: IPv4Packet, in frame: RawSpan)
+        -> [UInt8]
+    {
         let start: Int = packet.payload.lowerBound
         var copy: [UInt8] = frame.copy(0..<frame.byteCount)
         let before: UInt16 = frame.uint16(start + 12)
@@ -123,7 +126,7 @@ package struct FrameWriter: Sendable {
         return copy
     }
 
-    private func tcp(
+    private func tcpFrame(
         _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, flags: TCPSegment.Flags,
         window: UInt16 = 0, toWorkload: Bool
     ) -> [UInt8] {
@@ -139,7 +142,7 @@ package struct FrameWriter: Sendable {
         segment.appendBigEndian32(0)
         let checksum = FrameWriter.checksum(segment, tuple, .tcp)
         segment.storeBigEndian16(checksum, at: 16)
-        return ipv4(
+        return ipv4Frame(
             tuple.source.address, tuple.destination.address, protocol: FlowProtocol.tcp.rawValue,
             segment[...], toWorkload: toWorkload)
     }
@@ -166,7 +169,7 @@ package struct FrameWriter: Sendable {
         let most = (transmissionUnit - IPv4Packet.headerCount) & ~7
         return stride(from: 0, to: count, by: most).map { offset in
             let end = min(offset + most, count)
-            return ipv4(
+            return ipv4Frame(
                 tuple.source.address, tuple.destination.address, protocol: FlowProtocol.udp.rawValue,
                 datagram[offset..<end], toWorkload: true,
                 fragment: UInt16(offset / 8) | (end < count ? 0x2000 : 0))
@@ -178,7 +181,7 @@ package struct FrameWriter: Sendable {
     func unfragmentedFrame(_ datagram: [UInt8], from source: IPv4Address, to destination: IPv4Address)
         -> [UInt8]
     {
-        ipv4(
+        ipv4Frame(
             source, destination, protocol: FlowProtocol.udp.rawValue, datagram[...], toWorkload: false)
     }
 
@@ -190,23 +193,23 @@ package struct FrameWriter: Sendable {
     ) -> [UInt8] {
         // RFC 792 requires quoting the IP header and 8 payload bytes. Quote up to 64, so that programs can see longer headers.
         let end = min(packet.payload.upperBound, packet.payload.lowerBound + 64)
-        return icmp(
+        return icmpFrame(
             type: ICMPMessage.unreachable, code: code.rawValue, rest: 0,
             frame.copy(IPv4Packet.start..<end), source, packet.source)
     }
 
     /// Returns an ICMP "port unreachable" message for a datagram from the workload (`tuple.source`). The quoted headers are
     /// rebuilt, because the datagram is no longer available.
-    package func portUnreachable(_ tuple: FourTuple) -> [UInt8] {
+    package func portUnreachableFrame(_ tuple: FourTuple) -> [UInt8] {
         var header: [UInt8] = []
         header.appendBigEndian16(tuple.source.port)
         header.appendBigEndian16(tuple.destination.port)
         header.appendBigEndian16(UInt16(UDPDatagram.headerCount))
         header.appendBigEndian16(0)
-        let original = ipv4(
+        let original = ipv4Frame(
             tuple.source.address, tuple.destination.address, protocol: FlowProtocol.udp.rawValue,
             header[...], toWorkload: false)
-        return icmp(
+        return icmpFrame(
             type: ICMPMessage.unreachable, code: UnreachableCode.port.rawValue, rest: 0,
             Array(original[IPv4Packet.start...]), tuple.destination.address, tuple.source.address)
     }
@@ -214,13 +217,13 @@ package struct FrameWriter: Sendable {
     /// Returns the reply to an ICMP echo request, with the same identifier, sequence number and data.
     package func echoReply(to message: ICMPMessage, of packet: IPv4Packet, in frame: RawSpan) -> [UInt8] {
         let start = message.bytes.lowerBound
-        return icmp(
+        return icmpFrame(
             type: ICMPMessage.echoReply, code: 0, rest: frame.uint32(start + 4),
             frame.copy(start + ICMPMessage.headerCount..<message.bytes.upperBound), packet.destination,
             packet.source)
     }
 
-    private func icmp(
+    private func icmpFrame(
         type: UInt8, code: UInt8, rest: UInt32, _ data: [UInt8], _ source: IPv4Address,
         _ destination: IPv4Address
     ) -> [UInt8] {
@@ -234,7 +237,7 @@ package struct FrameWriter: Sendable {
         var checksum = InternetChecksum()
         checksum.add(message.span.bytes)
         message.storeBigEndian16(checksum.value, at: 2)
-        return ipv4(source, destination, protocol: IPv4Packet.icmp, message[...], toWorkload: true)
+        return ipv4Frame(source, destination, protocol: IPv4Packet.icmp, message[...], toWorkload: true)
     }
 
     // MARK: Checksums, IPv4 and Ethernet
@@ -242,20 +245,20 @@ package struct FrameWriter: Sendable {
     private static func checksum(
         _ bytes: [UInt8], _ tuple: FourTuple, _ flowProtocol: FlowProtocol
     ) -> UInt16 {
-        InternetChecksum.value(
+        InternetChecksum.transportChecksum(
             of: bytes.span.bytes, flowProtocol, from: tuple.source.address, to: tuple.destination.address)
     }
 
     /// Returns an Ethernet frame with an IPv4 packet. `fragment` is the raw header field: the offset in units of eight bytes,
     /// plus 0x2000 if more fragments follow.
-    private func ipv4(
+    private func ipv4Frame(
         _ source: IPv4Address, _ destination: IPv4Address, protocol: UInt8, _ payload: ArraySlice<UInt8>,
         toWorkload: Bool, fragment: UInt16 = 0x4000
     ) -> [UInt8] {
-        var frame = ethernet(
+        var frame = ethernetHeader(
             from: toWorkload ? gateway : workload,
             to: toWorkload ? workload : gateway, type: EthernetFrame.ipv4Type,
-            room: IPv4Packet.headerCount + payload.count)
+            payloadCapacity: IPv4Packet.headerCount + payload.count)
         // An unfragmented packet has the "don't fragment" flag, and needs no identification (RFC 6864 §4.1).
         let isWhole = fragment & 0x3FFF == 0
         frame.appendBigEndian16(0x4500)
@@ -274,8 +277,8 @@ package struct FrameWriter: Sendable {
         return frame
     }
 
-    private func ethernet(
-        from source: HardwareAddress, to destination: HardwareAddress, type: UInt16, room: Int
+    private func ethernetHeader(
+        from source: HardwareAddress, to destination: HardwareAddress, type: UInt16, payloadCapacity room: Int
     ) -> [UInt8] {
         var frame: [UInt8] = []
         frame.reserveCapacity(EthernetFrame.headerCount + room)

@@ -27,7 +27,7 @@ package struct InternetChecksum {
             // Pad an odd length with a zero byte, so that the last byte is the high half of its 16-bit word.
             native &+= UInt64(UInt16(bytes.uint8(offset)).littleEndian)
         }
-        sum &+= UInt64(UInt16(bigEndian: InternetChecksum.fold(native)))
+        sum &+= UInt64(UInt16(bigEndian: InternetChecksum.foldTo16Bits(native)))
     }
 
     package mutating func add(_ word: UInt16) { sum &+= UInt64(word) }
@@ -37,7 +37,7 @@ package struct InternetChecksum {
     }
 
     /// Returns the checksum of a TCP segment or UDP datagram, including its IPv4 pseudo-header (RFC 9293 §3.1).
-    static func value(
+    static func transportChecksum(
         of segment: RawSpan, _ flowProtocol: FlowProtocol, from source: IPv4Address,
         to destination: IPv4Address
     ) -> UInt16 {
@@ -51,9 +51,9 @@ package struct InternetChecksum {
     }
 
     /// The checksum to write into the header. The value is 0 if the summed bytes already contain a correct checksum.
-    package var value: UInt16 { ~InternetChecksum.fold(sum) }
+    package var value: UInt16 { ~InternetChecksum.foldTo16Bits(sum) }
 
-    private static func fold(_ sum: UInt64) -> UInt16 {
+    private static func foldTo16Bits(_ sum: UInt64) -> UInt16 {
         var sum = sum
         while sum >> 16 != 0 { sum = (sum & 0xFFFF) &+ (sum >> 16) }
         return UInt16(truncatingIfNeeded: sum)

@@ -70,7 +70,7 @@ package struct UDPDatagram: Equatable, Sendable {
         let count = Int(frame.uint16(start + 4))
         guard count >= UDPDatagram.headerCount, count <= packet.payload.count else { return nil }
         if frame.uint16(start + 6) != 0 {
-            let checksum = InternetChecksum.value(
+            let checksum = InternetChecksum.transportChecksum(
                 of: frame.extracting(start..<start + count), .udp, from: packet.source, to: packet.destination
             )
             guard checksum == 0 else { return nil }

@@ -12,14 +12,14 @@ import Primitives
 
 package enum SlirpClock {
     /// Returns libslirp's time, in nanoseconds, at `elapsed` after the start of the process.
-    package static func reading(after elapsed: MonotonicTime.Duration) -> UInt64 {
+    package static func slirpNanoseconds(afterElapsed elapsed: MonotonicTime.Duration) -> UInt64 {
         let slow = elapsed.nanoseconds / 5 * 4
         // Start at a nonzero time, because libslirp treats 0 as "never".
         return first + slow + slow / (count - leap) * leap
     }
 
     /// Converts a timeout in libslirp's slowed milliseconds to real milliseconds.
-    package static func realMilliseconds(_ milliseconds: UInt32) -> UInt32 {
+    package static func realMilliseconds(fromSlirpMilliseconds milliseconds: UInt32) -> UInt32 {
         milliseconds < .max / 2 ? (milliseconds * 5 + 3) / 4 : milliseconds
     }
 

@@ -10,7 +10,7 @@
 //   - libslirp's FIN passes only if the remote side really sent one, after the data that the workload was given.
 //   - If the socket has failed, the shell hides the error from libslirp and lets it read the rest. The gate then resets both ends.
 //
-//   Each wait depends on the socket's queues, which the I/O shell reports to `advanceClosing` after every event loop iteration.
+//   Each wait depends on the socket's queues, which the I/O shell reports to `advanceConnectionShutdown` after every event loop iteration.
 
 import Identity
 import Primitives
@@ -29,7 +29,7 @@ package struct SocketQueues: Sendable {
 }
 
 /// The shutdown state of a connection in which at least one direction is closing.
-struct ConnectionClosing: Sendable {
+struct TCPShutdownState: Sendable {
     enum WorkloadFINState: Equatable {
         case open
         case withheld(sequence: UInt32)
@@ -56,7 +56,7 @@ extension StackGate {
     private static let urgentBytesMaximum = 2_048
 
     /// The sequence numbers of a live connection, or nil if the connection is unknown, revoked or reset.
-    private subscript(numbers flow: StackFlow) -> SequenceNumbers? {
+    private subscript(numbers flow: StackFlow) -> TCPSequenceState? {
         guard meshRange.contains(flow.destination.address) else {
             return egress[flow].flatMap { $0.isRevoked ? nil : $0.numbers }
         }
@@ -74,19 +74,20 @@ extension StackGate {
         guard !segment.flags.isDisjoint(with: [.fin, .rst, .urgent]), let numbers = self[numbers: flow],
             numbers.isOpen, !numbers.isFinished
         else { return effects.append(.input(flow)) }
-        let failed: ConnectionClosing.Side? = closings[flow]?.failure?.side
+        let failed: TCPShutdownState.Side? = closings[flow]?.failure?.side
         guard failed != .workload else { return }
         if segment.flags.contains(.rst), failed == nil { return beginReset(flow, at: .workload, now) }
         var cleared: TCPSegment.Flags = []
         if segment.flags.contains(.urgent), !mayKeepUrgentFlag(segment, flow) { cleared.insert(.urgent) }
         if segment.flags.contains(.fin), closings[flow]?.workloadEnd != .passed {
             cleared.insert(.fin)
-            closings[flow, default: ConnectionClosing()].workloadEnd = .withheld(sequence: segment.dataEnd)
+            closings[flow, default: TCPShutdownState()].workloadEnd = .withheld(sequence: segment.dataEnd)
             flowsUnderReview.insert(flow)
         }
         effects.append(
             cleared.isEmpty
-                ? .input(flow) : .inject(FrameWriter.clearing(cleared, of: packet, in: frame), flow))
+                ? .input(flow)
+                : .inject(FrameWriter.copyFrameClearingFlags(cleared, of: packet, in: frame), flow))
     }
 
     /// Returns whether the segment may keep its URG flag. Streams between sidecars have no urgent mark, and libslirp corrupts a
@@ -108,24 +109,26 @@ extension StackGate {
     ) -> FrameVerdict? {
         guard segment.flags.contains(.fin) || closings[flow] != nil else { return nil }
         guard let numbers = self[numbers: flow] else { return nil }
-        let closing: ConnectionClosing? = closings[flow]
+        let closing: TCPShutdownState? = closings[flow]
         guard closing?.failure?.side != .workload else { return .drop }
         if let end = closing?.withheldEnd {
             // Drop data beyond the withheld FIN. libslirp may keep reading after it has wrongly sent a FIN, and gives those bytes
             // wrong sequence numbers.
-            guard segment.dataCount == 0 || !end.precedes(segment.dataEnd) else { return .drop }
+            guard segment.dataCount == 0 || !end.precedesInSequenceSpace(segment.dataEnd) else {
+                return .drop
+            }
         } else {
             guard segment.flags.contains(.fin), !numbers.hasSlirpSentFIN, let first = numbers.firstStackByte
             else { return nil }
             let isComplete: Bool = isAtEnd(flow, segment.dataEnd &- first)
             if isComplete, closing?.mayEnd == true || !needsFINConfirmation(flow) { return nil }
-            closings[flow, default: ConnectionClosing()].withheldEnd = segment.dataEnd
+            closings[flow, default: TCPShutdownState()].withheldEnd = segment.dataEnd
             closings[flow]?.announcementDue = now + Limits.endAnnouncementTimeout
             flowsUnderReview.insert(flow)
             if !isComplete { beginReset(flow, at: .far, now) }
         }
         return segment.flags.contains(.fin)
-            ? .replace(FrameWriter.clearing(.fin, of: packet, in: frame)) : nil
+            ? .replace(FrameWriter.copyFrameClearingFlags(.fin, of: packet, in: frame)) : nil
     }
 
     /// Returns whether a FIN on this connection needs the sidecar's confirmation. Connections to the DNS server and the state
@@ -143,7 +146,7 @@ extension StackGate {
     /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
     package mutating func handlePeerFIN(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends) else { return }
-        closings[flow, default: ConnectionClosing()].mayEnd = true
+        closings[flow, default: TCPShutdownState()].mayEnd = true
         closings[flow]?.announcementDue = nil
         guard closings[flow]?.failure == nil, let sequence = closings[flow]?.withheldEnd.take() else {
             return
@@ -154,7 +157,7 @@ extension StackGate {
     /// Records that the peer has reset the connection. The workload is reset after it has received the bytes still in the socket.
     ///
     /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
-    package mutating func resetAfterData(_ ends: FourTuple, at now: MonotonicTime) {
+    package mutating func scheduleResetAfterPendingData(_ ends: FourTuple, at now: MonotonicTime) {
         if let flow = connection(between: ends) { beginReset(flow, at: .far, now) }
     }
 
@@ -179,9 +182,9 @@ extension StackGate {
     /// Whether a reset is waiting for the connection's last bytes.
     package func isResetting(_ flow: StackFlow) -> Bool { closings[flow]?.failure != nil }
 
-    /// Returns whether the connection has a deadline. If so, `advanceClosing` must be called even without socket events, and
+    /// Returns whether the connection has a deadline. If so, `advanceConnectionShutdown` must be called even without socket events, and
     /// needs the socket's queue lengths.
-    package func hasDeadline(_ flow: StackFlow) -> Bool {
+    package func hasClosingDeadline(_ flow: StackFlow) -> Bool {
         isResetting(flow) || closings[flow]?.announcementDue != nil
     }
 
@@ -189,7 +192,7 @@ extension StackGate {
     package func hasSocketFailed(_ flow: StackFlow) -> Bool { closings[flow]?.failure?.side == .far }
 
     /// Forwards the withheld FIN or reset of a connection in `flowsUnderReview` once all data before it has been delivered.
-    package mutating func advanceClosing(
+    package mutating func advanceConnectionShutdown(
         _ flow: StackFlow, _ queues: SocketQueues, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let numbers = self[numbers: flow], let closing = closings[flow] else {
@@ -206,23 +209,26 @@ extension StackGate {
             // Don't wait for unread bytes on a mesh connection, because the sidecar can still read them after the Unix socket is
             // closed.
             let left: Int = meshRange.contains(flow.destination.address) ? 0 : queues.unacknowledged
-            let isLate: Bool = closings[flow]?.failure?.deadline.check(queues.unacknowledged, at: now) != nil
+            let isLate: Bool =
+                closings[flow]?.failure?.deadline.checkExpiry(remainingWork: queues.unacknowledged, at: now)
+                != nil
             if isLate || left == 0 && !queues.hasToWrite {
-                resetStack(tuple(of: flow), numbers, effects: &effects)
+                resetSlirpSide(tuple(of: flow), numbers, effects: &effects)
             }
-        case .far?: resetOnceDelivered(flow, closing, numbers, queues, at: now, effects: &effects)
+        case .far?: resetAfterDataIsDelivered(flow, closing, numbers, queues, at: now, effects: &effects)
         case nil:
             if closing.announcementDue.map({ now >= $0 }) == true { beginReset(flow, at: .far, now) }
             stopPollingIfDone(flow)
         }
     }
 
-    private mutating func resetOnceDelivered(
-        _ flow: StackFlow, _ closing: ConnectionClosing, _ numbers: SequenceNumbers, _ queues: SocketQueues,
+    private mutating func resetAfterDataIsDelivered(
+        _ flow: StackFlow, _ closing: TCPShutdownState, _ numbers: TCPSequenceState, _ queues: SocketQueues,
         at now: MonotonicTime, effects: inout [Effect]
     ) {
         let expected: UInt32 = numbers.workloadExpects ?? 0
-        let isLate: Bool = closings[flow]?.failure?.deadline.check(Int(expected), at: now) != nil
+        let isLate: Bool =
+            closings[flow]?.failure?.deadline.checkExpiry(remainingWork: Int(expected), at: now) != nil
         // Assume that libslirp's buffer is empty if everything is acknowledged and the window fits a whole segment, because
         // libslirp would have sent any remaining data.
         let isDelivered: Bool =
@@ -243,18 +249,18 @@ extension StackGate {
 
     private mutating func stopPollingIfDone(_ flow: StackFlow) {
         if case .withheld? = closings[flow]?.workloadEnd { return }
-        if !hasDeadline(flow) { flowsUnderReview.remove(flow) }
+        if !hasClosingDeadline(flow) { flowsUnderReview.remove(flow) }
     }
 
-    private mutating func beginReset(_ flow: StackFlow, at side: ConnectionClosing.Side, _ now: MonotonicTime)
+    private mutating func beginReset(_ flow: StackFlow, at side: TCPShutdownState.Side, _ now: MonotonicTime)
     {
         guard closings[flow]?.failure == nil else { return }
-        closings[flow, default: ConnectionClosing()].failure = (side, .beforeReset(at: now))
+        closings[flow, default: TCPShutdownState()].failure = (side, .forDataBeforeReset(at: now))
         flowsUnderReview.insert(flow)
     }
 
     private mutating func forwardWorkloadFIN(
-        of flow: StackFlow, at sequence: UInt32, _ numbers: SequenceNumbers, effects: inout [Effect]
+        of flow: StackFlow, at sequence: UInt32, _ numbers: TCPSequenceState, effects: inout [Effect]
     ) {
         closings[flow]?.workloadEnd = .passed
         stopPollingIfDone(flow)
@@ -297,16 +303,16 @@ extension StackGate {
 
     /// Makes libslirp close the socket of a workload that has exited: gracefully if `outcome` is `finished`, and otherwise with a
     /// reset.
-    package mutating func close(
+    package mutating func closeConnection(
         _ flow: StackFlow, as outcome: EgressReport.CloseCause, effects: inout [Effect]
     ) {
         guard let numbers = self[numbers: flow] else { return }
-        closings[flow, default: ConnectionClosing()].outcome = outcome
+        closings[flow, default: TCPShutdownState()].outcome = outcome
         resetBothEnds(of: tuple(of: flow), numbers, effects: &effects)
     }
 
     /// Returns the outcome to report for the connection if libslirp closes its socket now.
-    package func outcome(of flow: StackFlow) -> EgressReport.CloseCause {
+    package func closeCause(of flow: StackFlow) -> EgressReport.CloseCause {
         guard let numbers = self[numbers: flow] else { return .revoked }
         return closings[flow]?.outcome ?? (numbers.isFinished || !numbers.isOpen ? .finished : .reset)
     }

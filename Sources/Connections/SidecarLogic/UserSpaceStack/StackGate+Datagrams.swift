@@ -14,28 +14,28 @@ extension StackGate {
             fragment.source == configuration.own,
             fragment.hardwareDestination == meshRange.gatewayMACAddress,
             fragment.destination.number < 0xE000_0000, fragment.protocol == FlowProtocol.udp.rawValue,
-            !meshRange.contains(fragment.destination) || servesDatagrams(to: fragment.destination)
+            !meshRange.contains(fragment.destination) || forwardsDatagramsToSidecar(to: fragment.destination)
         else {
             counters.fragments &+= 1
             return
         }
         guard let whole = fragments.add(fragment, in: frame),
-            let datagram = UDPDatagram.read(whole, from: fragment.source, to: fragment.destination)
+            let datagram = UDPDatagram.parse(whole, from: fragment.source, to: fragment.destination)
         else { return }
         guard !meshRange.contains(fragment.destination) else {
             return effects.append(.report(.datagram(datagram.tuple, datagram.data)))
         }
-        receiveEgress(whole, fragment, at: now, effects: &effects)
+        filterReassembledEgressDatagram(whole, fragment, at: now, effects: &effects)
     }
 
-    private func servesDatagrams(to address: IPv4Address) -> Bool {
+    private func forwardsDatagramsToSidecar(to address: IPv4Address) -> Bool {
         configuration.datapath == .slirp && meshRange.isDialableAddress(address)
             && address != configuration.own
     }
 
     /// Filters a reassembled datagram that leaves the mesh. If it is allowed, libslirp receives it in a single frame, regardless
     /// of its size.
-    private mutating func receiveEgress(
+    private mutating func filterReassembledEgressDatagram(
         _ datagram: [UInt8], _ last: IPv4Fragment, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let frame = writer.unfragmentedFrame(datagram, from: last.source, to: last.destination)
@@ -43,7 +43,7 @@ extension StackGate {
         guard case .ipv4(let packet)? = try? EthernetFrame(span), let read = UDPDatagram(packet, in: span)
         else { return }
         var judged: [Effect] = []
-        receiveEgress(read, packet, in: span, at: now, effects: &judged)
+        filterOutboundEgressDatagram(read, packet, in: span, at: now, effects: &judged)
         for effect in judged {
             switch effect {
             case .input(let flow): effects.append(.inject(frame, flow))
@@ -66,7 +66,7 @@ extension StackGate {
         guard let port = asked[flow.toAnyPort]?.last, associationCount < Limits.stackAssociationsMaximum
         else { return false }
         var effects: [Effect] = []
-        open(flow, at: now, effects: &effects)
+        openEgressFlow(flow, at: now, effects: &effects)
         let askedPort = egress[flow.withDestinationPort(port)]?.askedPort ?? port
         egress[flow]?.askedPort = askedPort
         for case .report(let report) in effects { lateReports.append(report) }
@@ -78,7 +78,7 @@ extension StackGate {
         lateReports.removeAll()
     }
 
-    mutating func removeRequestedPort(_ flow: StackFlow) {
+    mutating func forgetContactedUDPPort(_ flow: StackFlow) {
         guard var ports = asked[flow.toAnyPort] else { return }
         ports.removeAll { $0 == flow.destination.port }
         asked[flow.toAnyPort] = ports.isEmpty ? nil : ports

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct StackAllowance: Hashable, Sendable {
+struct EgressAllowListKey: Hashable, Sendable {
     var endpoint: IPv4Endpoint
     var flowProtocol: FlowProtocol
 
@@ -12,7 +12,7 @@ struct StackAllowance: Hashable, Sendable {
     struct ValidityPeriod: Sendable {
         var until: MonotonicTime?
 
-        func isOpen(at now: MonotonicTime) -> Bool { until.map { now < $0 } ?? true }
+        func isValid(at now: MonotonicTime) -> Bool { until.map { now < $0 } ?? true }
     }
 }
 
@@ -22,7 +22,7 @@ struct EgressFlow: Sendable {
     /// The number of payload bytes that the workload has sent. `received` counts those that libslirp has sent to it.
     var sent: UInt64 = 0
     var received: UInt64 = 0
-    var numbers = SequenceNumbers()
+    var numbers = TCPSequenceState()
     /// Whether the flow's permission was revoked. The flow then passes no data, and remains only until libslirp closes its socket.
     var isRevoked = false
     /// The port to which the original request was sent, if this flow carries replies from a different port.
@@ -33,11 +33,11 @@ extension StackGate {
     // MARK: The allow-list
 
     /// Adds an endpoint to the allow-list. Returns false, without adding it, if the list is full or the address may not be allowed.
-    package mutating func allow(
+    package mutating func allowEgress(
         _ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol, until: MonotonicTime?,
         at now: MonotonicTime
     ) -> Bool {
-        let allowance = StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)
+        let allowance = EgressAllowListKey(endpoint: endpoint, flowProtocol: flowProtocol)
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
         // An internal address must be listed literally in the config, and such a permission has no expiry. An expiry is accepted
@@ -46,16 +46,18 @@ extension StackGate {
         case .inward, .outward: break
         }
         if allowances[allowance] == nil, allowances.count >= Limits.stackAllowancesMaximum {
-            allowances = allowances.filter { $0.value.isOpen(at: now) }
+            allowances = allowances.filter { $0.value.isValid(at: now) }
             guard allowances.count < Limits.stackAllowancesMaximum else { return false }
         }
-        allowances[allowance] = StackAllowance.ValidityPeriod(until: until)
+        allowances[allowance] = EgressAllowListKey.ValidityPeriod(until: until)
         return true
     }
 
     /// Adds a range of addresses or ports to the allow-list, for TCP and UDP. Returns false if the list is full or the address
     /// may not be allowed.
-    package mutating func allow(_ range: EgressRange, until: MonotonicTime?, at now: MonotonicTime) -> Bool {
+    package mutating func allowEgress(_ range: EgressRange, until: MonotonicTime?, at now: MonotonicTime)
+        -> Bool
+    {
         if let address = range.addresses.singleAddress?.v4 {
             switch EgressAddressClass(IPv4Address(number: address)) {
             case .never: return false
@@ -64,26 +66,26 @@ extension StackGate {
             }
         }
         if ranges[range] == nil, ranges.count >= Limits.stackRangesMaximum {
-            ranges = ranges.filter { $0.value.isOpen(at: now) }
+            ranges = ranges.filter { $0.value.isValid(at: now) }
             guard ranges.count < Limits.stackRangesMaximum else { return false }
         }
-        ranges[range] = StackAllowance.ValidityPeriod(until: until)
+        ranges[range] = EgressAllowListKey.ValidityPeriod(until: until)
         return true
     }
 
     /// Removes `endpoint` from the allow-list, and immediately closes its open flows unless another entry allows them. TCP flows
     /// are reset at both ends.
-    package mutating func revoke(
+    package mutating func revokeEgress(
         _ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
-        allowances[StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
+        allowances[EgressAllowListKey(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
         closeRevokedFlows(at: now, effects: &effects) {
             $0.flowProtocol == flowProtocol && $0.destination == endpoint
         }
     }
 
-    package mutating func revoke(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func revokeEgress(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
         // Ignore the address's current scope (this host, the local network or elsewhere), which may have changed since the flow
         // was allowed.
@@ -98,22 +100,22 @@ extension StackGate {
         flushDeferredReports(effects: &effects)
         for (flow, state) in egress where !state.isRevoked {
             let asked = state.askedPort.map(flow.withDestinationPort) ?? flow
-            guard wasAllowed(asked), !isAllowed(asked, at: now) else { continue }
+            guard wasAllowed(asked), !isEgressAllowed(asked, at: now) else { continue }
             guard flow.flowProtocol == .tcp else {
-                endEgress(flow, .revoked, at: now, effects: &effects)
+                closeEgressFlow(flow, .revoked, at: now, effects: &effects)
                 continue
             }
             egress[flow]?.isRevoked = true
             resetBothEnds(of: tuple(of: flow), state.numbers, effects: &effects)
-            report(flow, state, .revoked, at: now, effects: &effects)
+            reportEgressClose(flow, state, .revoked, at: now, effects: &effects)
         }
     }
 
-    private func isAllowed(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
-        let allowance = StackAllowance(endpoint: flow.destination, flowProtocol: flow.flowProtocol)
-        if let term = allowances[allowance], term.isOpen(at: now) { return true }
+    private func isEgressAllowed(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
+        let allowance = EgressAllowListKey(endpoint: flow.destination, flowProtocol: flow.flowProtocol)
+        if let term = allowances[allowance], term.isValid(at: now) { return true }
         return ranges.contains { range, term in
-            term.isOpen(at: now)
+            term.isValid(at: now)
                 && range.contains(
                     Endpoint(flow.destination), at: configuration.scope(flow.destination.address))
         }
@@ -121,7 +123,7 @@ extension StackGate {
 
     // MARK: Frames
 
-    mutating func receiveEgress(
+    mutating func filterOutboundEgressSegment(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
@@ -137,10 +139,10 @@ extension StackGate {
                 && state.numbers.workloadNext != segment.sequence &+ segment.sequenceLength
             // Drop the SYN while the previous connection is still being reset. The kernel will retransmit it.
             if isNew, isResetting(flow) { return }
-            if isNew, let refusal = refusal(of: flow, at: now) {
+            if isNew, let refusal = egressRefusalReason(of: flow, at: now) {
                 if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
                 refuseWithReset(segment, packet, effects: &effects)
-                return report(refusal, of: flow, at: now, effects: &effects)
+                return reportEgressRefusal(refusal, of: flow, at: now, effects: &effects)
             }
             egress[flow]?.sent &+= UInt64(segment.dataCount)
             if egress[flow]?.numbers.recordWorkloadSegment(segment) == true { finished.append(flow) }
@@ -148,17 +150,17 @@ extension StackGate {
             return forwardToSlirp(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         guard segment.isInitialSYN else { return refuseWithReset(segment, packet, effects: &effects) }
-        guard let refusal = refusal(of: flow, at: now) else {
-            open(flow, at: now, effects: &effects)
+        guard let refusal = egressRefusalReason(of: flow, at: now) else {
+            openEgressFlow(flow, at: now, effects: &effects)
             _ = egress[flow]?.numbers.recordWorkloadSegment(segment)
             return effects.append(.open(flow))
         }
         if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
         refuseWithReset(segment, packet, effects: &effects)
-        report(refusal, of: flow, at: now, effects: &effects)
+        reportEgressRefusal(refusal, of: flow, at: now, effects: &effects)
     }
 
-    mutating func receiveEgress(
+    mutating func filterOutboundEgressDatagram(
         _ datagram: UDPDatagram, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
@@ -169,7 +171,7 @@ extension StackGate {
             // The destination is one of the host's DNS servers. The sidecar answers the query itself if `egress` doesn't allow
             // the server, or if the name is under `.mesh`.
             let data: [UInt8] = frame.copy(datagram.data)
-            let mayLeave: Bool = egress[flow] != nil || isAllowed(flow, at: now)
+            let mayLeave: Bool = egress[flow] != nil || isEgressAllowed(flow, at: now)
             if !mayLeave, !hasHeard { return effects.append(.hearSidecar) }
             if !mayLeave || (try? DNSQuestion(reading: data))?.name.hasSuffix(".mesh") == true {
                 return effects.append(.report(.datagram(tuple(of: flow), data)))
@@ -179,21 +181,21 @@ extension StackGate {
             if associationCount >= Limits.stackAssociationsMaximum {
                 evictIdleAssociations(at: now, effects: &effects)
             }
-            if let refusal = refusal(of: flow, at: now) {
+            if let refusal = egressRefusalReason(of: flow, at: now) {
                 if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
                 refuseWithICMP(packet, in: frame, .administrativelyProhibited, effects: &effects)
-                return report(refusal, of: flow, at: now, effects: &effects)
+                return reportEgressRefusal(refusal, of: flow, at: now, effects: &effects)
             }
-            open(flow, at: now, effects: &effects)
+            openEgressFlow(flow, at: now, effects: &effects)
         }
         egress[flow]?.sent &+= UInt64(datagram.data.count)
         egress[flow]?.lastAt = now
         effects.append(.input(flow))
     }
 
-    private func refusal(of flow: StackFlow, at now: MonotonicTime) -> EgressReport.Refusal? {
+    private func egressRefusalReason(of flow: StackFlow, at now: MonotonicTime) -> EgressReport.Refusal? {
         if EgressAddressClass(flow.destination.address) == .never { return .forbidden }
-        guard isAllowed(flow, at: now) else { return .notAllowed }
+        guard isEgressAllowed(flow, at: now) else { return .notAllowed }
         let hasAssociation =
             flow.flowProtocol == .tcp || associationCount < Limits.stackAssociationsMaximum
         return canOpenSocket && hasAssociation ? nil : .limit
@@ -203,7 +205,7 @@ extension StackGate {
         refusal == .notAllowed && !hasHeard
     }
 
-    mutating func open(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func openEgressFlow(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]) {
         egress[flow] = EgressFlow(openedAt: now, lastAt: now)
         if flow.flowProtocol == .udp {
             associationCount += 1
@@ -212,7 +214,7 @@ extension StackGate {
         effects.append(.report(.egress(EgressReport(flow.flowProtocol, tuple(of: flow), .opened))))
     }
 
-    private mutating func report(
+    private mutating func reportEgressRefusal(
         _ refusal: EgressReport.Refusal, of flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]
     ) {
         switch refusals.add(refusal, flow, tuple(of: flow), at: now) {
@@ -224,19 +226,19 @@ extension StackGate {
 
     // MARK: Closing flows
 
-    mutating func endEgress(
+    mutating func closeEgressFlow(
         _ flow: StackFlow, _ end: EgressReport.CloseCause, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let state = egress.removeValue(forKey: flow) else { return }
         if flow.flowProtocol == .udp {
             associationCount -= 1
-            removeRequestedPort(flow)
+            forgetContactedUDPPort(flow)
         }
         // A revoked flow was reported when it was revoked.
-        if !state.isRevoked { report(flow, state, end, at: now, effects: &effects) }
+        if !state.isRevoked { reportEgressClose(flow, state, end, at: now, effects: &effects) }
     }
 
-    private func report(
+    private func reportEgressClose(
         _ flow: StackFlow, _ state: EgressFlow, _ end: EgressReport.CloseCause, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
@@ -246,11 +248,11 @@ extension StackGate {
         effects.append(.report(.egress(EgressReport(flow.flowProtocol, tuple(of: flow), event))))
     }
 
-    mutating func expireAssociations(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func expireUDPAssociations(at now: MonotonicTime, effects: inout [Effect]) {
         guard associationCount > 0 else { return }
         for (flow, state) in egress
         where flow.flowProtocol == .udp && now - state.lastAt >= Limits.associationIdleTime {
-            endEgress(flow, .idle, at: now, effects: &effects)
+            closeEgressFlow(flow, .idle, at: now, effects: &effects)
         }
     }
 
@@ -258,7 +260,7 @@ extension StackGate {
         let flows = egress
         let evicted = eviction.selectIdleAssociations(
             from: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
-        for flow in evicted { endEgress(flow, .idle, at: now, effects: &effects) }
+        for flow in evicted { closeEgressFlow(flow, .idle, at: now, effects: &effects) }
     }
 
     // MARK: From libslirp
@@ -295,7 +297,8 @@ extension StackGate {
             if change != nil { segment.flags.remove(.fin) }
             let verdict: FrameVerdict =
                 meshRange.contains(packet.source)
-                ? filterVirtualSegment(segment, of: flow) : filterEgressSegment(segment, of: flow, at: now)
+                ? filterSegmentFromVirtualIP(segment, of: flow)
+                : filterInboundEgressSegment(segment, of: flow, at: now)
             return verdict == .pass ? change ?? .pass : verdict
         case FlowProtocol.udp.rawValue: return filterDatagram(frame, packet.source, packet.payload, at: now)
         default: return .pass
@@ -328,11 +331,11 @@ extension StackGate {
         return .pass
     }
 
-    private mutating func filterEgressSegment(
+    private mutating func filterInboundEgressSegment(
         _ segment: TCPSegment, of flow: StackFlow, at now: MonotonicTime
     ) -> FrameVerdict {
         guard let state = egress[flow] else { return .pass }
-        guard !state.isRevoked else { return resetInstead(of: segment, flow) }
+        guard !state.isRevoked else { return verdictForClosedFlow(segment, flow) }
         egress[flow]?.received &+= UInt64(segment.dataCount)
         if egress[flow]?.numbers.recordSlirpSegment(segment) == true { finished.append(flow) }
         egress[flow]?.lastAt = now

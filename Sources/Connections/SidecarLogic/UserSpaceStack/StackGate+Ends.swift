@@ -8,7 +8,7 @@
 import Workloads
 
 /// The TCP sequence numbers and FIN state of both directions of a connection.
-struct SequenceNumbers: Sendable {
+struct TCPSequenceState: Sendable {
     /// The next sequence number that each side will send, which is the number that a reset from that side must carry.
     private(set) var workloadNext: UInt32 = 0
     private(set) var stackNext: UInt32 = 0
@@ -29,12 +29,12 @@ struct SequenceNumbers: Sendable {
         case sent(next: UInt32)
         case acknowledged
 
-        mutating func recordFIN(sent segment: TCPSegment) {
+        mutating func recordFIN(in segment: TCPSegment) {
             guard segment.flags.contains(.fin), self == .open else { return }
             self = .sent(next: segment.sequence &+ segment.sequenceLength)
         }
 
-        mutating func recordAcknowledgement(sent segment: TCPSegment) {
+        mutating func recordAcknowledgement(in segment: TCPSegment) {
             guard case .sent(segment.acknowledgement) = self, segment.flags.contains(.ack) else { return }
             self = .acknowledged
         }
@@ -53,8 +53,8 @@ struct SequenceNumbers: Sendable {
             workloadWindow = segment.window
         }
         guard !isFinished else { return false }
-        workloadEnd.recordFIN(sent: segment)
-        stackEnd.recordAcknowledgement(sent: segment)
+        workloadEnd.recordFIN(in: segment)
+        stackEnd.recordAcknowledgement(in: segment)
         return isFinished
     }
 
@@ -67,8 +67,8 @@ struct SequenceNumbers: Sendable {
             stackWindow = segment.window
         }
         guard !isFinished else { return false }
-        stackEnd.recordFIN(sent: segment)
-        workloadEnd.recordAcknowledgement(sent: segment)
+        stackEnd.recordFIN(in: segment)
+        workloadEnd.recordAcknowledgement(in: segment)
         return isFinished
     }
 
@@ -81,7 +81,7 @@ struct SequenceNumbers: Sendable {
 
 extension UInt32 {
     /// Compares sequence numbers, which wrap around (RFC 1982).
-    func precedes(_ other: UInt32) -> Bool { Int32(bitPattern: other &- self) > 0 }
+    func precedesInSequenceSpace(_ other: UInt32) -> Bool { Int32(bitPattern: other &- self) > 0 }
 }
 
 extension StackGate {
@@ -90,7 +90,7 @@ extension StackGate {
     /// The kernel accepts a RST only at the sequence number that it expects (RFC 5961 §3.2). If its buffer is full, it drops
     /// libslirp's last data and silently ignores a RST that follows it. A second RST is therefore sent at the workload's last
     /// acknowledgement number.
-    func resetBothEnds(of tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
+    func resetBothEnds(of tuple: FourTuple, _ numbers: TCPSequenceState, effects: inout [Effect]) {
         var sequences: [UInt32] = [numbers.stackNext]
         if let expected = numbers.workloadExpects, expected != numbers.stackNext {
             sequences.append(expected)
@@ -101,25 +101,25 @@ extension StackGate {
                     writer.resetFrameForWorkload(
                         tuple, sequence: sequence, acknowledgement: numbers.workloadNext)))
         }
-        resetStack(tuple, numbers, effects: &effects)
+        resetSlirpSide(tuple, numbers, effects: &effects)
     }
 
     /// Resets libslirp's side of a connection. A second RST is sent at libslirp's last acknowledgement number, because with a
     /// zero window libslirp accepts no other.
-    func resetStack(_ tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
+    func resetSlirpSide(_ tuple: FourTuple, _ numbers: TCPSequenceState, effects: inout [Effect]) {
         effects.append(.inject(writer.resetFrameForSlirp(tuple, sequence: numbers.workloadNext), nil))
         guard let expected = numbers.stackExpects, expected != numbers.workloadNext else { return }
         effects.append(.inject(writer.resetFrameForSlirp(tuple, sequence: expected), nil))
     }
 
-    /// Returns the connections that have finished since the last call. Call `releaseFrame` to free each of them.
+    /// Returns the connections that have finished since the last call. Call `resetFrameForFinishedFlow` to free each of them.
     package mutating func takeFinishedConnections() -> [StackFlow] {
         defer { finished.removeAll(keepingCapacity: true) }
         return finished
     }
 
     /// Returns the RST frame that makes libslirp free a finished connection, or nil if it has already been freed.
-    package func releaseFrame(_ flow: StackFlow) -> [UInt8]? {
+    package func resetFrameForFinishedFlow(_ flow: StackFlow) -> [UInt8]? {
         let numbers =
             meshRange.contains(flow.destination.address)
             ? connections[flow]?.numbers : egress[flow]?.numbers

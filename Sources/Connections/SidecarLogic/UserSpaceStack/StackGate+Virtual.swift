@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 /// A connection's SYN, which is held until the sidecar accepts or refuses the connection.
-struct HeldSegment: Sendable {
+struct HeldSYN: Sendable {
     var id: StackConnectionID
     var frame: [UInt8]
     var packet: IPv4Packet
@@ -19,12 +19,12 @@ struct HeldSegment: Sendable {
 struct OpeningConnection: Sendable {
     var id: StackConnectionID
     var deadline: MonotonicTime
-    var numbers = SequenceNumbers()
+    var numbers = TCPSequenceState()
 }
 
-struct Connection: Sendable {
+struct VirtualIPConnection: Sendable {
     let id: StackConnectionID
-    var numbers: SequenceNumbers
+    var numbers: TCPSequenceState
     /// Whether the sidecar has reset the connection. It then passes no data, and remains only until libslirp closes its socket.
     var isReset = false
 }
@@ -33,7 +33,7 @@ extension StackGate {
     /// The timeout for an admitted connection's handshake. Slightly longer than libslirp's own timeout of 75 seconds.
     private static let openingTime = MonotonicTime.Duration.seconds(80)
 
-    mutating func receiveVirtual(
+    mutating func receiveSegmentForVirtualIP(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
@@ -44,7 +44,8 @@ extension StackGate {
             .tcp, sourcePort: segment.sourcePort,
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
         guard segment.isInitialSYN else {
-            return receiveVirtual(segment, packet, in: frame, of: flow, at: now, effects: &effects)
+            return receiveNonSYNSegmentForVirtualIP(
+                segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         // Drop a duplicate of a held SYN, or a SYN while the previous connection is still being reset. The kernel will retransmit it.
         if held[flow] != nil || isResetting(flow) { return }
@@ -57,14 +58,14 @@ extension StackGate {
         if served.contains(flow.destination), admitConnection(flow, id, at: now, effects: &effects) {
             return effects.append(.input(flow))
         }
-        held[flow] = HeldSegment(
+        held[flow] = HeldSYN(
             id: id, frame: frame.copy(0..<frame.byteCount), packet: packet, segment: segment,
             deadline: now + Limits.stackAnswerTime, since: now)
         questions[id] = flow
         effects.append(.report(.question(id, tuple(of: flow))))
     }
 
-    private mutating func receiveVirtual(
+    private mutating func receiveNonSYNSegmentForVirtualIP(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
         at now: MonotonicTime,
         effects: inout [Effect]
@@ -80,7 +81,8 @@ extension StackGate {
         guard held[flow] == nil else { return }
         // Clear the FIN flag during the handshake, when a FIN can't be withheld for later. The kernel will retransmit it.
         guard openings[flow] == nil || !segment.flags.contains(.fin) else {
-            return effects.append(.inject(FrameWriter.clearing(.fin, of: packet, in: frame), flow))
+            return effects.append(
+                .inject(FrameWriter.copyFrameClearingFlags(.fin, of: packet, in: frame), flow))
         }
         _ = openings[flow]?.numbers.recordWorkloadSegment(segment)
         effects.append(.input(flow))
@@ -90,7 +92,7 @@ extension StackGate {
     /// connection.
     ///
     /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
-    package mutating func reset(_ ends: FourTuple, effects: inout [Effect]) {
+    package mutating func resetConnection(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends), let numbers = connections[flow]?.numbers else { return }
         connections[flow]?.isReset = true
         resetBothEnds(of: ends.reversed, numbers, effects: &effects)
@@ -118,7 +120,8 @@ extension StackGate {
 
     /// Applies the sidecar's decision about a held connection, unless the connection is no longer waiting for it.
     package mutating func handleSidecarAnswer(
-        _ id: StackConnectionID, _ answer: StackAnswer, at now: MonotonicTime, effects: inout [Effect]
+        _ id: StackConnectionID, _ answer: StackConnectionVerdict, at now: MonotonicTime,
+        effects: inout [Effect]
     ) {
         guard let flow = questions[id], let segment = held[flow] else { return }
         switch answer {
@@ -149,7 +152,7 @@ extension StackGate {
 
     /// Admits future connections to `endpoint` without asking the sidecar. Once the limit on such endpoints is reached, further
     /// ones still require the sidecar's decision.
-    package mutating func preauthorize(_ endpoint: IPv4Endpoint) {
+    package mutating func preauthorizeConnections(to endpoint: IPv4Endpoint) {
         guard served.count < Limits.stackForwardsMaximum else { return }
         served.insert(endpoint)
     }
@@ -168,7 +171,7 @@ extension StackGate {
         }
     }
 
-    mutating func receiveVirtual(
+    mutating func receiveDatagramForVirtualIP(
         _ datagram: UDPDatagram, _ packet: IPv4Packet, in frame: RawSpan, effects: inout [Effect]
     ) {
         guard configuration.datapath == .slirp, meshRange.isDialableAddress(packet.destination),
@@ -182,7 +185,9 @@ extension StackGate {
 
     /// Sends a datagram to the workload. The source must be a virtual address or one of the host's DNS servers, and the
     /// destination must be the workload's own address.
-    package mutating func deliver(_ tuple: FourTuple, _ data: [UInt8], effects: inout [Effect]) {
+    package mutating func deliverDatagramToWorkload(
+        _ tuple: FourTuple, _ data: [UInt8], effects: inout [Effect]
+    ) {
         guard meshRange.contains(tuple.source.address) || served.contains(tuple.source),
             tuple.destination.address == configuration.own
         else { return }
@@ -193,25 +198,25 @@ extension StackGate {
     package mutating func sendPortUnreachable(_ tuple: FourTuple, effects: inout [Effect]) {
         guard meshRange.contains(tuple.destination.address), tuple.source.address == configuration.own
         else { return }
-        effects.append(.transmit(writer.portUnreachable(tuple)))
+        effects.append(.transmit(writer.portUnreachableFrame(tuple)))
     }
 
     // MARK: From libslirp
 
     /// Returns the verdict on a segment that libslirp sends from a virtual address.
-    mutating func filterVirtualSegment(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
+    mutating func filterSegmentFromVirtualIP(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
         guard let index = connections.index(forKey: flow) else {
             _ = openings[flow]?.numbers.recordSlirpSegment(segment)
             return .pass
         }
-        guard !connections.values[index].isReset else { return resetInstead(of: segment, flow) }
+        guard !connections.values[index].isReset else { return verdictForClosedFlow(segment, flow) }
         if connections.values[index].numbers.recordSlirpSegment(segment) { finished.append(flow) }
         return .pass
     }
 
     /// Returns the verdict on a segment that libslirp sends on a flow that is already closed: answer it with a RST, unless it is
     /// a RST itself.
-    func resetInstead(of segment: TCPSegment, _ flow: StackFlow) -> FrameVerdict {
+    func verdictForClosedFlow(_ segment: TCPSegment, _ flow: StackFlow) -> FrameVerdict {
         guard !segment.flags.contains(.rst) else { return .drop }
         return .answer(writer.resetFrameForSlirp(tuple(of: flow), sequence: segment.acknowledgement))
     }

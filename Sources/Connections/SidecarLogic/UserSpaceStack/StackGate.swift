@@ -79,7 +79,7 @@ package struct StackGate: Sendable {
     package enum Effect: Equatable, Sendable {
         /// Pass the frame just received to libslirp. A socket that libslirp opens while handling it belongs to this flow.
         case input(StackFlow)
-        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the I/O layer must call `handleOpenFailure`.
+        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the I/O layer must call `handleSocketOpenFailure`.
         case open(StackFlow)
         /// Pass this frame to libslirp as if the workload had sent it.
         case inject([UInt8], StackFlow?)
@@ -106,13 +106,13 @@ package struct StackGate: Sendable {
     package private(set) var socketCount = 0
 
     // Connections to virtual addresses.
-    var held: [StackFlow: HeldSegment] = [:]
+    var held: [StackFlow: HeldSYN] = [:]
     var questions: [StackConnectionID: StackFlow] = [:]
     var nextQuestion: UInt64 = 1
     /// The connections that were admitted and haven't finished their handshake with libslirp.
     var openings: [StackFlow: OpeningConnection] = [:]
     /// The connections to virtual addresses that libslirp has forwarded to the stack's Unix socket.
-    var connections: [StackFlow: Connection] = [:]
+    var connections: [StackFlow: VirtualIPConnection] = [:]
     var forwards: Set<IPv4Endpoint> = []
     /// The virtual endpoints whose connections are admitted without asking the sidecar, and the external DNS servers whose
     /// queries the sidecar answers.
@@ -122,7 +122,7 @@ package struct StackGate: Sendable {
     var fragments = FragmentAssembler()
 
     // The mesh and egress connections that are closing.
-    var closings: [StackFlow: ConnectionClosing] = [:]
+    var closings: [StackFlow: TCPShutdownState] = [:]
     /// The connections whose FIN or reset is withheld until the data before it has been delivered.
     package internal(set) var flowsUnderReview: Set<StackFlow> = []
     /// Whether the sidecar confirms FINs and understands reports of how connections closed. A sidecar of release 0.3.0 or earlier
@@ -131,8 +131,8 @@ package struct StackGate: Sendable {
 
     // Whether the sidecar's pending commands have been read for the current frame.
     var hasHeard = false
-    var allowances: [StackAllowance: StackAllowance.ValidityPeriod] = [:]
-    var ranges: [EgressRange: StackAllowance.ValidityPeriod] = [:]
+    var allowances: [EgressAllowListKey: EgressAllowListKey.ValidityPeriod] = [:]
+    var ranges: [EgressRange: EgressAllowListKey.ValidityPeriod] = [:]
     var egress: [StackFlow: EgressFlow] = [:]
     var associationCount = 0
     /// The destination ports that the workload has sent datagrams to, per source port and destination host.
@@ -140,7 +140,7 @@ package struct StackGate: Sendable {
     /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick` or revocation.
     var lateReports: [StackReport] = []
     var eviction = UDPAssociationEvictor()
-    var refusals = EgressRefusals()
+    var refusals = EgressRefusalAggregator()
 
     package init(_ configuration: Configuration) {
         self.configuration = configuration
@@ -165,8 +165,8 @@ package struct StackGate: Sendable {
     ///
     /// - Parameter hasHeard: false for a new frame, and true if the frame is resubmitted after `hearSidecar`. Permissions and
     ///   frames arrive on different descriptors, so a permission sent before the frame may not have been read yet.
-    package mutating func receive(
-        _ frame: RawSpan, at now: MonotonicTime, hasHeard: Bool, effects: inout [Effect]
+    package mutating func filterWorkloadFrame(
+        _ frame: RawSpan, at now: MonotonicTime, hasReadCommands hasHeard: Bool, effects: inout [Effect]
     ) {
         self.hasHeard = hasHeard
         if !hasHeard { counters.frames &+= 1 }
@@ -231,9 +231,9 @@ package struct StackGate: Sendable {
                 return
             }
             if meshRange.contains(packet.destination) {
-                receiveVirtual(segment, packet, in: frame, at: now, effects: &effects)
+                receiveSegmentForVirtualIP(segment, packet, in: frame, at: now, effects: &effects)
             } else {
-                receiveEgress(segment, packet, in: frame, at: now, effects: &effects)
+                filterOutboundEgressSegment(segment, packet, in: frame, at: now, effects: &effects)
             }
         case FlowProtocol.udp.rawValue:
             guard let datagram = UDPDatagram(packet, in: frame) else {
@@ -241,9 +241,9 @@ package struct StackGate: Sendable {
                 return
             }
             if meshRange.contains(packet.destination) {
-                receiveVirtual(datagram, packet, in: frame, effects: &effects)
+                receiveDatagramForVirtualIP(datagram, packet, in: frame, effects: &effects)
             } else {
-                receiveEgress(datagram, packet, in: frame, at: now, effects: &effects)
+                filterOutboundEgressDatagram(datagram, packet, in: frame, at: now, effects: &effects)
             }
         case IPv4Packet.icmp: receiveICMP(packet, in: frame, effects: &effects)
         default: refuseWithICMP(packet, in: frame, .protocolUnreachable, effects: &effects)
@@ -282,7 +282,7 @@ package struct StackGate: Sendable {
 
     mutating func refuseWithReset(_ segment: TCPSegment, _ packet: IPv4Packet, effects: inout [Effect]) {
         counters.refused &+= 1
-        if let reset = writer.reset(answering: segment, of: packet) { effects.append(.transmit(reset)) }
+        if let reset = writer.resetFrame(answering: segment, of: packet) { effects.append(.transmit(reset)) }
     }
 
     package func tuple(of flow: StackFlow) -> FourTuple {
@@ -301,11 +301,11 @@ package struct StackGate: Sendable {
         guard let flow, flow.flowProtocol == .tcp else { return nil }
         if meshRange.contains(flow.destination.address) {
             guard let opening = openings.removeValue(forKey: flow) else { return nil }
-            connections[flow] = Connection(id: opening.id, numbers: opening.numbers)
+            connections[flow] = VirtualIPConnection(id: opening.id, numbers: opening.numbers)
             return opening.id
         }
         // Reopen the egress flow if libslirp has just closed an old connection with the same addresses and is starting the next one.
-        if egress[flow] == nil { open(flow, at: now, effects: &effects) }
+        if egress[flow] == nil { openEgressFlow(flow, at: now, effects: &effects) }
         return nil
     }
 
@@ -316,19 +316,20 @@ package struct StackGate: Sendable {
         socketCount = max(0, socketCount - 1)
         // Ignore UDP sockets: each serves all destinations of its source port, and UDP flows close by idle timeout.
         guard let flow, flow.flowProtocol == .tcp else { return }
-        let end: EgressReport.CloseCause = exchangesEnds ? outcome(of: flow) : .finished
+        let end: EgressReport.CloseCause = exchangesEnds ? closeCause(of: flow) : .finished
         if let connection = connections.removeValue(forKey: flow), end == .reset {
             effects.append(.report(.ended(connection.id, isClean: false)))
         }
         closings[flow] = nil
         flowsUnderReview.remove(flow)
-        endEgress(flow, end, at: now, effects: &effects)
+        closeEgressFlow(flow, end, at: now, effects: &effects)
     }
 
     /// Closes a flow for which libslirp received the first segment but opened no socket.
-    package mutating func handleOpenFailure(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect])
-    {
-        endEgress(flow, .finished, at: now, effects: &effects)
+    package mutating func handleSocketOpenFailure(
+        _ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]
+    ) {
+        closeEgressFlow(flow, .finished, at: now, effects: &effects)
     }
 
     // MARK: Timers
@@ -349,7 +350,7 @@ package struct StackGate: Sendable {
         flushDeferredReports(effects: &effects)
         expireHeldConnections(at: now, effects: &effects)
         openings = openings.filter { now < $0.value.deadline }
-        expireAssociations(at: now, effects: &effects)
+        expireUDPAssociations(at: now, effects: &effects)
         for report in refusals.takeDueReports(at: now) { effects.append(.report(.egress(report))) }
         guard counters != countersReported.counters,
             now - countersReported.at >= StackGate.countersInterval

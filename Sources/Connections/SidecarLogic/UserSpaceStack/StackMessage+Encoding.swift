@@ -4,7 +4,7 @@ import Identity
 import Primitives
 import Workloads
 
-private enum Kind {
+private enum StackMessageTag {
     static let ready: UInt8 = 1
     static let question: UInt8 = 2
     static let flow: UInt8 = 3
@@ -38,56 +38,58 @@ private enum Kind {
 extension StackReport {
     package func encoded() -> [UInt8] {
         switch self {
-        case .ready: return stackMessage(Kind.ready) { _ in }
-        case .settled: return stackMessage(Kind.settled) { _ in }
+        case .ready: return encodeStackMessage(StackMessageTag.ready) { _ in }
+        case .settled: return encodeStackMessage(StackMessageTag.settled) { _ in }
         case .backlog(let connections, let bytes):
-            return stackMessage(Kind.backlog) {
+            return encodeStackMessage(StackMessageTag.backlog) {
                 $0.appendBigEndian32(connections)
                 $0.appendBigEndian32(bytes)
             }
         case .ended(let id, let isClean):
-            return stackMessage(Kind.ended) {
+            return encodeStackMessage(StackMessageTag.ended) {
                 $0.appendBigEndian64(id.number)
                 $0.append(isClean ? 1 : 0)
             }
         case .question(let id, let tuple):
-            return stackMessage(Kind.question) {
+            return encodeStackMessage(StackMessageTag.question) {
                 $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
         case .flow(let id, let tuple):
-            return stackMessage(Kind.flow) {
+            return encodeStackMessage(StackMessageTag.flow) {
                 $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
         case .datagram(let tuple, let data): return encodedDatagram(tuple, data)
-        case .egress(let report): return stackMessage(Kind.egress) { report.append(to: &$0) }
+        case .egress(let report): return encodeStackMessage(StackMessageTag.egress) { report.append(to: &$0) }
         case .counters(let counters):
-            return stackMessage(Kind.counters) {
+            return encodeStackMessage(StackMessageTag.counters) {
                 for field in StackCounters.fields { $0.appendBigEndian64(counters[keyPath: field]) }
             }
         }
     }
 
     package init(_ bytes: ArraySlice<UInt8>) throws(StackMessageError) {
-        var reader = try StackReader(bytes)
+        var reader = try StackMessageReader(bytes)
         switch reader.kind {
-        case Kind.ready: self = .ready
-        case Kind.settled: self = .settled
-        case Kind.backlog: self = .backlog(connections: try reader.uint32(), bytes: try reader.uint32())
-        case Kind.ended:
-            let id = StackConnectionID(number: try reader.uint64())
-            let isClean: UInt8 = try reader.uint8()
+        case StackMessageTag.ready: self = .ready
+        case StackMessageTag.settled: self = .settled
+        case StackMessageTag.backlog:
+            self = .backlog(connections: try reader.readUInt32(), bytes: try reader.readUInt32())
+        case StackMessageTag.ended:
+            let id = StackConnectionID(number: try reader.readUInt64())
+            let isClean: UInt8 = try reader.readUInt8()
             guard isClean <= 1 else { throw reader.malformedError }
             self = .ended(id, isClean: isClean == 1)
-        case Kind.question:
-            self = .question(StackConnectionID(number: try reader.uint64()), try reader.tuple())
-        case Kind.flow: self = .flow(StackConnectionID(number: try reader.uint64()), try reader.tuple())
-        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.readPayload())
-        case Kind.egress: self = .egress(try EgressReport(&reader))
-        case Kind.counters:
+        case StackMessageTag.question:
+            self = .question(StackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
+        case StackMessageTag.flow:
+            self = .flow(StackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
+        case StackMessageTag.datagram: self = .datagram(try reader.readFourTuple(), try reader.readPayload())
+        case StackMessageTag.egress: self = .egress(try EgressReport(&reader))
+        case StackMessageTag.counters:
             var counters = StackCounters()
-            for field in StackCounters.fields { counters[keyPath: field] = try reader.uint64() }
+            for field in StackCounters.fields { counters[keyPath: field] = try reader.readUInt64() }
             self = .counters(counters)
         default: throw reader.malformedError
         }
@@ -99,66 +101,69 @@ extension StackCommand {
     package func encoded() -> [UInt8] {
         switch self {
         case .answer(let id, let answer):
-            stackMessage(Kind.answer) {
+            encodeStackMessage(StackMessageTag.answer) {
                 $0.appendBigEndian64(id.number)
                 $0.append(answer.rawValue)
             }
-        case .serve(let endpoint): stackMessage(Kind.serve) { $0.append(endpoint) }
-        case .withdraw(let endpoint): stackMessage(Kind.withdraw) { $0.append(endpoint) }
+        case .serve(let endpoint): encodeStackMessage(StackMessageTag.serve) { $0.append(endpoint) }
+        case .withdraw(let endpoint): encodeStackMessage(StackMessageTag.withdraw) { $0.append(endpoint) }
         case .datagram(let tuple, let data): encodedDatagram(tuple, data)
-        case .unreachable(let tuple): stackMessage(Kind.unreachable) { $0.append(tuple) }
-        case .reset(let tuple): stackMessage(Kind.reset) { $0.append(tuple) }
+        case .unreachable(let tuple): encodeStackMessage(StackMessageTag.unreachable) { $0.append(tuple) }
+        case .reset(let tuple): encodeStackMessage(StackMessageTag.reset) { $0.append(tuple) }
         case .allow(let endpoint, let flowProtocol, let until):
-            stackMessage(Kind.allow) {
+            encodeStackMessage(StackMessageTag.allow) {
                 $0.append(endpoint)
                 $0.append(flowProtocol.rawValue)
-                $0.append(until)
+                $0.appendExpiry(until)
             }
         case .revoke(let endpoint, let flowProtocol):
-            stackMessage(Kind.revoke) {
+            encodeStackMessage(StackMessageTag.revoke) {
                 $0.append(endpoint)
                 $0.append(flowProtocol.rawValue)
             }
         case .allowRange(let range, let until):
-            stackMessage(Kind.allowRange) {
+            encodeStackMessage(StackMessageTag.allowRange) {
                 $0.append(range)
-                $0.append(until)
+                $0.appendExpiry(until)
             }
-        case .revokeRange(let range): stackMessage(Kind.revokeRange) { $0.append(range) }
-        case .resetAfterData(let tuple): stackMessage(Kind.resetAfterData) { $0.append(tuple) }
-        case .finish(let tuple): stackMessage(Kind.finish) { $0.append(tuple) }
-        case .exchangeEnds: stackMessage(Kind.exchangeEnds) { _ in }
-        case .abandon: stackMessage(Kind.abandon) { _ in }
-        case .settle: stackMessage(Kind.settle) { _ in }
-        case .disown(let tuple): stackMessage(Kind.disown) { $0.append(tuple) }
+        case .revokeRange(let range): encodeStackMessage(StackMessageTag.revokeRange) { $0.append(range) }
+        case .resetAfterData(let tuple):
+            encodeStackMessage(StackMessageTag.resetAfterData) { $0.append(tuple) }
+        case .finish(let tuple): encodeStackMessage(StackMessageTag.finish) { $0.append(tuple) }
+        case .exchangeEnds: encodeStackMessage(StackMessageTag.exchangeEnds) { _ in }
+        case .abandon: encodeStackMessage(StackMessageTag.abandon) { _ in }
+        case .settle: encodeStackMessage(StackMessageTag.settle) { _ in }
+        case .disown(let tuple): encodeStackMessage(StackMessageTag.disown) { $0.append(tuple) }
         }
     }
 
     package init(_ bytes: ArraySlice<UInt8>) throws(StackMessageError) {
-        var reader = try StackReader(bytes)
+        var reader = try StackMessageReader(bytes)
         switch reader.kind {
-        case Kind.answer:
-            let id = StackConnectionID(number: try reader.uint64())
-            guard let answer = StackAnswer(rawValue: try reader.uint8()) else { throw reader.malformedError }
+        case StackMessageTag.answer:
+            let id = StackConnectionID(number: try reader.readUInt64())
+            guard let answer = StackConnectionVerdict(rawValue: try reader.readUInt8()) else {
+                throw reader.malformedError
+            }
             self = .answer(id, answer)
-        case Kind.serve: self = .serve(try reader.endpoint())
-        case Kind.withdraw: self = .withdraw(try reader.endpoint())
-        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.readPayload())
-        case Kind.unreachable: self = .unreachable(try reader.tuple())
-        case Kind.reset: self = .reset(try reader.tuple())
-        case Kind.allow:
+        case StackMessageTag.serve: self = .serve(try reader.readEndpoint())
+        case StackMessageTag.withdraw: self = .withdraw(try reader.readEndpoint())
+        case StackMessageTag.datagram: self = .datagram(try reader.readFourTuple(), try reader.readPayload())
+        case StackMessageTag.unreachable: self = .unreachable(try reader.readFourTuple())
+        case StackMessageTag.reset: self = .reset(try reader.readFourTuple())
+        case StackMessageTag.allow:
             self = .allow(
-                try reader.endpoint(), try reader.flowProtocol(), until: try reader.readExpiry())
-        case Kind.revoke: self = .revoke(try reader.endpoint(), try reader.flowProtocol())
-        case Kind.allowRange:
-            self = .allowRange(try reader.range(), until: try reader.readExpiry())
-        case Kind.revokeRange: self = .revokeRange(try reader.range())
-        case Kind.resetAfterData: self = .resetAfterData(try reader.tuple())
-        case Kind.finish: self = .finish(try reader.tuple())
-        case Kind.exchangeEnds: self = .exchangeEnds
-        case Kind.abandon: self = .abandon
-        case Kind.settle: self = .settle
-        case Kind.disown: self = .disown(try reader.tuple())
+                try reader.readEndpoint(), try reader.readFlowProtocol(), until: try reader.readExpiry())
+        case StackMessageTag.revoke: self = .revoke(try reader.readEndpoint(), try reader.readFlowProtocol())
+        case StackMessageTag.allowRange:
+            self = .allowRange(try reader.readEgressRange(), until: try reader.readExpiry())
+        case StackMessageTag.revokeRange: self = .revokeRange(try reader.readEgressRange())
+        case StackMessageTag.resetAfterData: self = .resetAfterData(try reader.readFourTuple())
+        case StackMessageTag.finish: self = .finish(try reader.readFourTuple())
+        case StackMessageTag.exchangeEnds: self = .exchangeEnds
+        case StackMessageTag.abandon: self = .abandon
+        case StackMessageTag.settle: self = .settle
+        case StackMessageTag.disown: self = .disown(try reader.readFourTuple())
         default: throw reader.malformedError
         }
         try reader.expectEnd()
@@ -170,29 +175,29 @@ extension EgressReport {
         bytes.append(flowProtocol.rawValue)
         bytes.append(tuple)
         switch event {
-        case .opened: bytes.append(Kind.opened)
+        case .opened: bytes.append(StackMessageTag.opened)
         case .refused(let refusal, let attempts):
-            bytes += [Kind.refused, refusal.rawValue]
+            bytes += [StackMessageTag.refused, refusal.rawValue]
             bytes.appendBigEndian32(attempts)
         case .closed(let end, let sent, let received, let milliseconds):
-            bytes += [Kind.closed, end.rawValue]
+            bytes += [StackMessageTag.closed, end.rawValue]
             for value in [sent, received, milliseconds] { bytes.appendBigEndian64(value) }
         }
     }
 
-    fileprivate init(_ reader: inout StackReader) throws(StackMessageError) {
-        flowProtocol = try reader.flowProtocol()
-        tuple = try reader.tuple()
-        switch try reader.uint8() {
-        case Kind.opened: event = .opened
-        case Kind.refused:
-            guard let refusal = Refusal(rawValue: try reader.uint8()) else { throw reader.malformedError }
-            event = .refused(refusal, attempts: try reader.uint32())
-        case Kind.closed:
-            guard let end = CloseCause(rawValue: try reader.uint8()) else { throw reader.malformedError }
+    fileprivate init(_ reader: inout StackMessageReader) throws(StackMessageError) {
+        flowProtocol = try reader.readFlowProtocol()
+        tuple = try reader.readFourTuple()
+        switch try reader.readUInt8() {
+        case StackMessageTag.opened: event = .opened
+        case StackMessageTag.refused:
+            guard let refusal = Refusal(rawValue: try reader.readUInt8()) else { throw reader.malformedError }
+            event = .refused(refusal, attempts: try reader.readUInt32())
+        case StackMessageTag.closed:
+            guard let end = CloseCause(rawValue: try reader.readUInt8()) else { throw reader.malformedError }
             event = .closed(
-                end, sent: try reader.uint64(), received: try reader.uint64(),
-                milliseconds: try reader.uint64())
+                end, sent: try reader.readUInt64(), received: try reader.readUInt64(),
+                milliseconds: try reader.readUInt64())
         default: throw reader.malformedError
         }
     }
@@ -204,7 +209,7 @@ extension StackCounters {
     }
 }
 
-private func stackMessage(
+private func encodeStackMessage(
     _ kind: UInt8, room: Int = 0, _ fields: (inout [UInt8]) -> Void
 ) -> [UInt8] {
     var bytes: [UInt8] = []
@@ -216,7 +221,7 @@ private func stackMessage(
 }
 
 private func encodedDatagram(_ tuple: FourTuple, _ data: [UInt8]) -> [UInt8] {
-    stackMessage(Kind.datagram, room: data.count) {
+    encodeStackMessage(StackMessageTag.datagram, room: data.count) {
         $0.append(tuple)
         $0 += data
     }
@@ -234,7 +239,7 @@ extension [UInt8] {
     }
 
     /// Appends an expiry time. "No expiry" is encoded as the clock's maximum value, 585 years after boot.
-    fileprivate mutating func append(_ until: MonotonicTime?) {
+    fileprivate mutating func appendExpiry(_ until: MonotonicTime?) {
         appendBigEndian64(until?.nanoseconds ?? .max)
     }
 
@@ -259,7 +264,7 @@ extension [UInt8] {
     }
 }
 
-private struct StackReader {
+private struct StackMessageReader {
     let kind: UInt8
     private let bytes: ArraySlice<UInt8>
     private var offset: Int
@@ -275,41 +280,41 @@ private struct StackReader {
 
     var malformedError: StackMessageError { .malformed(kind: kind) }
 
-    mutating func uint8() throws(StackMessageError) -> UInt8 {
+    mutating func readUInt8() throws(StackMessageError) -> UInt8 {
         UInt8(truncatingIfNeeded: try readBigEndian(1))
     }
-    mutating func uint16() throws(StackMessageError) -> UInt16 {
+    mutating func readUInt16() throws(StackMessageError) -> UInt16 {
         UInt16(truncatingIfNeeded: try readBigEndian(2))
     }
-    mutating func uint32() throws(StackMessageError) -> UInt32 {
+    mutating func readUInt32() throws(StackMessageError) -> UInt32 {
         UInt32(truncatingIfNeeded: try readBigEndian(4))
     }
-    mutating func uint64() throws(StackMessageError) -> UInt64 { try readBigEndian(8) }
+    mutating func readUInt64() throws(StackMessageError) -> UInt64 { try readBigEndian(8) }
 
-    mutating func endpoint() throws(StackMessageError) -> IPv4Endpoint {
-        IPv4Endpoint(IPv4Address(number: try uint32()), try uint16())
+    mutating func readEndpoint() throws(StackMessageError) -> IPv4Endpoint {
+        IPv4Endpoint(IPv4Address(number: try readUInt32()), try readUInt16())
     }
 
-    mutating func tuple() throws(StackMessageError) -> FourTuple {
-        FourTuple(source: try endpoint(), destination: try endpoint())
+    mutating func readFourTuple() throws(StackMessageError) -> FourTuple {
+        FourTuple(source: try readEndpoint(), destination: try readEndpoint())
     }
 
-    mutating func flowProtocol() throws(StackMessageError) -> FlowProtocol {
-        guard let flowProtocol = FlowProtocol(rawValue: try uint8()) else { throw malformedError }
+    mutating func readFlowProtocol() throws(StackMessageError) -> FlowProtocol {
+        guard let flowProtocol = FlowProtocol(rawValue: try readUInt8()) else { throw malformedError }
         return flowProtocol
     }
 
     mutating func readExpiry() throws(StackMessageError) -> MonotonicTime? {
-        let number = try uint64()
+        let number = try readUInt64()
         return number == .max ? nil : MonotonicTime(nanoseconds: number)
     }
 
-    mutating func range() throws(StackMessageError) -> EgressRange {
-        let kind = try uint8()
-        let address = try uint32()
-        let length = try uint8()
-        let first = try uint16()
-        let last = try uint16()
+    mutating func readEgressRange() throws(StackMessageError) -> EgressRange {
+        let kind = try readUInt8()
+        let address = try readUInt32()
+        let length = try readUInt8()
+        let first = try readUInt16()
+        let last = try readUInt16()
         let network = IPNetwork(IPAddress(v4: address), length)
         guard first <= last, length <= 32, network.start == network.address else { throw malformedError }
         switch (kind, address, length) {

@@ -40,7 +40,7 @@ package enum StackReport: Hashable, Sendable {
 
 /// A message from the sidecar to the user-space stack.
 package enum StackCommand: Hashable, Sendable {
-    case answer(StackConnectionID, StackAnswer)
+    case answer(StackConnectionID, StackConnectionVerdict)
     /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
@@ -73,7 +73,7 @@ package enum StackCommand: Hashable, Sendable {
     case disown(FourTuple)
 }
 
-package enum StackAnswer: UInt8, Hashable, Sendable, CaseIterable {
+package enum StackConnectionVerdict: UInt8, Hashable, Sendable, CaseIterable {
     case open = 1
     case refuse = 2
     /// Keep holding the connection while the sidecar connects to the callee. Another answer follows.

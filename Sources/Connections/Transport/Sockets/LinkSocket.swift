@@ -12,9 +12,9 @@ import SystemIO
 /// The owner of the session on a `LinkSocket`.
 protocol LinkSocketHandler: AnyObject {
     /// Handles received bytes. They are valid only during this call, because their storage is reused for the next read.
-    func socketRead(_ bytes: inout ByteBuffer)
+    func socketDidRead(_ bytes: inout ByteBuffer)
     /// Called when the socket can accept more output, after `hasRoom` was false or `hasTurnQueued` was true.
-    func socketHasRoom()
+    func socketDidBecomeWritable()
     /// Called once, as the final callback, when the socket has closed. Never called from inside a call to the socket.
     func socketClosed(_ socket: LinkSocket, _ why: String)
 }
@@ -23,7 +23,7 @@ protocol LinkSocketHandler: AnyObject {
 final class LinkSocket: SocketHandler {
     /// The socket's descriptor, or -1 after it has been closed.
     private(set) var descriptor: Int32
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     /// The handler of the socket's events. The reference is strong until the socket closes, so that the link can still send
     /// GOODBYE after its other owners have released it.
     private var user: (any LinkSocketHandler)?
@@ -36,7 +36,7 @@ final class LinkSocket: SocketHandler {
     /// far more data than it can send soon.
     private(set) var hasTurnQueued = false
     private var awaitsRoom = false
-    private var pacing = SocketPace()
+    private var pacing = TCPSendPacer()
     /// Whether the sending direction is closed. A FIN follows the unsent bytes.
     private var isFinished = false
 
@@ -48,7 +48,7 @@ final class LinkSocket: SocketHandler {
     private var isResting = false
 
     /// Wraps a connected socket, and takes ownership of `descriptor`.
-    init(_ descriptor: Int32, _ events: SocketEvents, user: any LinkSocketHandler) {
+    init(_ descriptor: Int32, _ events: SocketEventDispatcher, user: any LinkSocketHandler) {
         self.descriptor = descriptor
         self.events = events
         self.user = user
@@ -56,7 +56,7 @@ final class LinkSocket: SocketHandler {
         guard !isLocal else { return }
         // Errors are ignored, because the connection works without any of these options.
         Socket.set(.noDelay, on: descriptor)
-        Socket.set(.tcp(SocketPace.notSentLowWater), to: 128 << 10, on: descriptor)
+        Socket.set(.tcp(TCPSendPacer.notSentLowWater), to: 128 << 10, on: descriptor)
         // Cap the retransmission timeout, which Linux 6.15 and later allow. Otherwise TCP doubles it up to 120 s.
         Socket.set(
             .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionDuration.milliseconds),
@@ -73,7 +73,7 @@ final class LinkSocket: SocketHandler {
 
     /// Starts watching the socket for input.
     func startWatching() {
-        if !events.watchLevelTriggered(SocketEvents.input, of: descriptor, for: self) {
+        if !events.watchLevelTriggered(SocketEventDispatcher.input, of: descriptor, for: self) {
             close("cannot poll the socket: \(SystemError("epoll_ctl"))")
         }
     }
@@ -82,15 +82,15 @@ final class LinkSocket: SocketHandler {
 
     func handleEvents(_ events: UInt32) {
         guard descriptor >= 0 else { return }
-        if events & SocketEvents.output != 0, awaitsRoom { flush() }
+        if events & SocketEventDispatcher.output != 0, awaitsRoom { flush() }
         // Read on hang-ups and errors too, so that they are detected after the bytes that preceded them.
-        if events & ~SocketEvents.output != 0, descriptor >= 0 { read() }
+        if events & ~SocketEventDispatcher.output != 0, descriptor >= 0 { read() }
     }
 
     /// Reads once per event loop iteration, to be fair to other sockets. epoll reports any remaining data again.
     private func read() {
         switch isLocal ? events.read(descriptor, taking: &borrowed) : events.read(descriptor) {
-        case .bytes(var bytes, _): user?.socketRead(&bytes)
+        case .bytes(var bytes, _): user?.socketDidRead(&bytes)
         case .nothing: break
         case .end: close("the peer closed the connection")
         case .failure(let code): close("\(SystemError("read", code: code))")
@@ -100,7 +100,7 @@ final class LinkSocket: SocketHandler {
     // MARK: Descriptors
 
     /// Queues a duplicate of the descriptor `other`, to be sent to the peer no later than the next bytes written.
-    func queueDescriptor(_ other: Int32) {
+    func queueDescriptorForSending(_ other: Int32) {
         let copy = fcntl(other, F_DUPFD_CLOEXEC, 0)
         guard copy >= 0 else { return close("\(SystemError("cannot pass on a workload's connection"))") }
         lent.append(copy)
@@ -147,11 +147,11 @@ final class LinkSocket: SocketHandler {
 
     // MARK: Writing
 
-    var pace: LinkPace { pacing.pace }
+    var pace: TCPPacingState { pacing.pace }
     var isBBRRefused: Bool { pacing.isBBRRefused }
 
     /// Updates the pacing from the TCP connection's statistics. Called before large payloads are encrypted.
-    func adjustPace() { if !isLocal, descriptor >= 0 { pacing.adjust(descriptor) } }
+    func updateSendPacing() { if !isLocal, descriptor >= 0 { pacing.updatePacing(descriptor) } }
 
     func write(_ bytes: ByteBuffer) {
         guard descriptor >= 0, !isFinished else { return }
@@ -166,7 +166,7 @@ final class LinkSocket: SocketHandler {
         guard !isResting else { return updateWritability() }
         var count = lent.isEmpty ? 0 : sendQueuedDescriptors()
         if lent.isEmpty, !unsent.isEmpty, count >= 0 {
-            let more = SocketEvents.send(&unsent, to: descriptor, isLast: false)
+            let more = SocketEventDispatcher.send(&unsent, to: descriptor, isLast: false)
             count = more < 0 ? more : count + more
         }
         // On a write error, just drop the output. The next read detects the failure, after the peer's last data.
@@ -178,11 +178,14 @@ final class LinkSocket: SocketHandler {
             && (!unsent.isEmpty
                 || (hadTurnQueued || count > Session.coalescedBytesMaximum)
                     && Poll.pendingEvents(of: .output(descriptor)) == 0)
-        if hadTurnQueued, !hasTurnQueued { user?.socketHasRoom() }
+        if hadTurnQueued, !hasTurnQueued { user?.socketDidBecomeWritable() }
         if awaitsRoom != ((!unsent.isEmpty || hasTurnQueued) && !isResting) {
             awaitsRoom.toggle()
             events.changeEvents(
-                descriptor, to: awaitsRoom ? SocketEvents.input | SocketEvents.output : SocketEvents.input)
+                descriptor,
+                to: awaitsRoom
+                    ? SocketEventDispatcher.input | SocketEventDispatcher.output : SocketEventDispatcher.input
+            )
         }
         if unsent.isEmpty, isFinished { shutdown(descriptor, Int32(SHUT_WR)) }
         updateWritability()
@@ -193,7 +196,7 @@ final class LinkSocket: SocketHandler {
             hasRoom = unsentByteCount < PeerLink.outputBytesMaximum
         } else if unsentByteCount <= PeerLink.outputBytesLow {
             hasRoom = true
-            user?.socketHasRoom()
+            user?.socketDidBecomeWritable()
         }
     }
 

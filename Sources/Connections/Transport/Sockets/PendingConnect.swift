@@ -9,7 +9,7 @@ package final class PendingConnect: SocketHandler {
     package typealias Outcome = Result<Int32, SystemError>
 
     private var descriptor: Int32
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     private var finished: ((Outcome) -> Void)?
     private var timer: Scheduled<Void>?
 
@@ -18,7 +18,7 @@ package final class PendingConnect: SocketHandler {
     /// - Parameter finished: called once on the event loop, never from inside this call. It receives either the error or a
     ///   connected non-blocking socket, which it then owns.
     package static func connect(
-        to endpoint: Endpoint, atMost duration: TimeAmount, _ events: SocketEvents,
+        to endpoint: Endpoint, atMost duration: TimeAmount, _ events: SocketEventDispatcher,
         finished: @escaping (Outcome) -> Void
     ) {
         let descriptor = Socket.make(endpoint.socketFamily, isBlocking: false) ?? -1
@@ -28,7 +28,9 @@ package final class PendingConnect: SocketHandler {
             let code = Socket.connect(descriptor, to: endpoint)
             if code != 0, code != EINPROGRESS { failure = SystemError("connect", code: code) }
         }
-        if failure == nil, !events.watchLevelTriggered(SocketEvents.output, of: descriptor, for: dialled) {
+        if failure == nil,
+            !events.watchLevelTriggered(SocketEventDispatcher.output, of: descriptor, for: dialled)
+        {
             failure = SystemError("epoll_ctl")
         }
         if let failure {
@@ -39,7 +41,9 @@ package final class PendingConnect: SocketHandler {
         }
     }
 
-    private init(_ descriptor: Int32, _ events: SocketEvents, _ finished: @escaping (Outcome) -> Void) {
+    private init(
+        _ descriptor: Int32, _ events: SocketEventDispatcher, _ finished: @escaping (Outcome) -> Void
+    ) {
         self.descriptor = descriptor
         self.events = events
         self.finished = finished

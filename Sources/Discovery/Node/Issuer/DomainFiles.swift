@@ -97,7 +97,7 @@ enum DomainFiles {
         }
         if domain.shouldSelfRenewIssuer(at: now.wall) {
             do {
-                if let renewed = try domain.renewed(
+                if let renewed = try domain.renewingIssuerCertificate(
                     at: now.wall, for: TestDurations.issuerLifetime, serial: .random(in: 1...UInt64.max))
                 {
                     domain = renewed

@@ -14,7 +14,7 @@ final class IssuerPolicyNotifier {
 
     private let path: String
     private let eventLoop: any EventLoop
-    private var socket: FrameSocket?
+    private var socket: ReconnectingFrameSocket?
     private var isDue = false
 
     /// Creates a notifier for the issuer's Unix socket.
@@ -29,14 +29,16 @@ final class IssuerPolicyNotifier {
     func send() {
         isDue = true
         guard socket == nil else { return }
-        let socket = FrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
+        let socket = ReconnectingFrameSocket(
+            path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)
+        ) {
             [unowned self] in handle($0)
         }
         self.socket = socket
         socket.start()
     }
 
-    private func handle(_ event: FrameSocket.Event) {
+    private func handle(_ event: ReconnectingFrameSocket.Event) {
         switch event {
         case .connected:
             isDue = false

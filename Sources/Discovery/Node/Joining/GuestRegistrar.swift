@@ -9,12 +9,12 @@ struct GuestRegistrar {
     let paths: MeshPaths
     let signer: HostSigner
 
-    static func read(_ paths: MeshPaths) throws(FileError) -> GuestRegister {
+    static func read(_ paths: MeshPaths) throws(FileError) -> GuestTokenRegistry {
         let path: String = paths.guestRegisterFile
         guard let bytes = try FileBytes.readPrivate(path, limit: Limits.guestRegisterBytes) else {
-            return GuestRegister()
+            return GuestTokenRegistry()
         }
-        do { return try GuestRegister(canonical: bytes) } catch {
+        do { return try GuestTokenRegistry(canonical: bytes) } catch {
             throw FileError(
                 path, "the list of guest tokens is corrupt (\(error))",
                 fix: "restore it from a backup, or remove it and create new tokens")
@@ -25,8 +25,8 @@ struct GuestRegistrar {
         _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
         revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws {
-        var register: GuestRegister = try GuestRegistrar.read(paths)
-        register.cancel(where: revokes)
+        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
+        register.cancelTokens(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
         // Sign a trial certificate with the longest host name. If the token's workload names don't fit in a certificate, creating
@@ -39,8 +39,8 @@ struct GuestRegistrar {
     }
 
     func cancelToken(_ id: [UInt8]) throws(FileError) {
-        var register: GuestRegister = try GuestRegistrar.read(paths)
-        register.cancel { $0 == id }
+        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
+        register.cancelTokens { $0 == id }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
@@ -70,7 +70,8 @@ struct GuestRegistrar {
         guard token.isVerified(by: bundle) else { throw JoinRefusal.guestTokenEnded }
         guard !revokes(signer.domain.issuerKey.publicKey.keyID) else { throw JoinRefusal.noManagerForGuests }
         return try signer.certificate(
-            ofGuest: token.check(request, in: bundle.roster, isRevoked: revokes, at: now), token.terms)
+            ofGuest: token.validateGuestRequest(request, in: bundle.roster, isRevoked: revokes, at: now),
+            token.terms)
     }
 
     /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
@@ -79,10 +80,10 @@ struct GuestRegistrar {
         throws
         -> JoinAnswer?
     {
-        var register: GuestRegister = try GuestRegistrar.read(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.
-        register.cancel(where: revokes)
-        guard let token = register.token(proving: proof) else { return nil }
+        register.cancelTokens(where: revokes)
+        guard let token = register.token(matchingProof: proof) else { return nil }
         guard !revokes(request.issuerKey.keyID) else { throw JoinRefusal.guestRevoked }
         let grant = try TrustGrant(
             bundle: TrustBundle(canonical: token.bundle), discoveryKey: signer.domain.discoveryKey,

@@ -22,7 +22,7 @@ struct GuestSecrets {
             known.contains($0.tokenID)
         }
         try Directory.makePrivate(Directory.parent(of: paths.guestSecretsFile))
-        try FileBytes.replace(paths.guestSecretsFile, with: GuestRegister.encoded(secrets: secrets))
+        try FileBytes.replace(paths.guestSecretsFile, with: GuestTokenRegistry.encoded(secrets: secrets))
         setSecrets(secrets)
     }
 
@@ -34,7 +34,7 @@ struct GuestSecrets {
         let path: String = paths.guestSecretsFile
         guard let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum, isSecret: true)
         else { return [] }
-        do { return try GuestRegister.secrets(bytes) } catch {
+        do { return try GuestTokenRegistry.decodeSecrets(bytes) } catch {
             throw FileError(
                 path, "the secrets of guest tokens are corrupt (\(error))",
                 fix: "restore the file from a backup, or remove it and create new tokens")

@@ -177,7 +177,7 @@ final class GuestTokenService {
                 let token = token(of: session, bundle)
             else { return reply(nil) }
             do throws(JoinRefusal) {
-                _ = try token.check(
+                _ = try token.validateGuestRequest(
                     request, in: bundle.roster, isRevoked: node.delegate.revokedKeyIDs.contains,
                     at: .current())
             } catch { return reply(GuestAnswer(refusing: error)) }

@@ -16,7 +16,7 @@ struct HostRegistrar {
     private let paths: MeshPaths
     private let keys: OperatingKeys
     private var managers: ManagerRegistrar
-    private var register: HostRegister?
+    private var register: HostRegistry?
 
     init(paths: MeshPaths) {
         self.paths = paths
@@ -111,8 +111,8 @@ struct HostRegistrar {
         let guests = GuestRegistrar(paths: paths, signer: signer)
         switch order {
         case .invite(let proof, let names, let duration, let hosts, let manages):
-            try register.invite(
-                proof, toRun: names, places: hosts, for: duration, manages: manages,
+            try register.addInvitation(
+                proof, allowedWorkloads: names, hostLimit: hosts, for: duration, grantsManagerRole: manages,
                 bundle: domain.bundle.encoded,
                 at: now.monotonic)
             try save(invitationsOf: register, at: now)
@@ -131,28 +131,31 @@ struct HostRegistrar {
                 return .admitted(answer)
             }
             // Free the names of hosts that another manager has removed.
-            for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
+            for host in register.hosts where revokes(host.key.keyID) { _ = register.removeHost(host.name) }
             let own = domain.issuerCertificate.hostName ?? ""
             let roster = domain.bundle.roster
             let key = request.issuerKey.keyID
             let former = try spec.former.map {
-                try HostRegister.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
+                try HostRegistry.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
             }
             let taken =
                 knownNames(domain) { $0 == key || revokes($0) }
                 + roster.managers.filter { $0.hostKeyID != key }.map(\.host)
-            let host = try register.admit(
-                request, by: proof, besides: own, and: taken, managers: roster.managers.map(\.hostKeyID),
+            let host = try register.admitHost(
+                request, proof: proof, ownName: own, otherNames: taken,
+                managerKeyIDs: roster.managers.map(\.hostKeyID),
                 renewing: former, at: now)
             let grant = TrustGrant(
-                bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
+                bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
+                discoveryKey: domain.discoveryKey,
                 issuer: try signer.certificate(host))
             // Save the register before responding, so that the next issuer knows every host that has a certificate.
             try save(register, at: now)
             return .admitted(
-                .admitted(grant, by: own, manages: host.mayManage), isLast: register.isUsedUp(proof))
+                .admitted(grant, by: own, manages: host.mayManage), isLast: register.isInvitationUsedUp(proof)
+            )
         case .remove(let name):
-            if register.remove(name) { try save(register, at: now) }
+            if register.removeHost(name) { try save(register, at: now) }
         case .promote(let name):
             let admitted = domain.bundle.roster.managers
             guard !admitted.contains(where: { $0.host == name }), name != domain.issuerCertificate.hostName
@@ -161,7 +164,7 @@ struct HostRegistrar {
             if let offer = managers.offers[name], !revokes(offer.issuer.signingKey.keyID) {
                 try managers.sign(.admission, offer, domain)
             } else {
-                try register.promote(name)
+                try register.promoteToManager(name)
                 try save(register, at: now)
             }
         default: break
@@ -192,7 +195,7 @@ struct HostRegistrar {
             let request = try IssuerCertificateRequest(canonical: bytes)
             try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
             let shown = signer.trustedCertificate(shown, of: request.issuerKey)
-            let host = try signer.host(showing: shown) ?? register.host(of: request)
+            let host = try signer.host(showing: shown) ?? register.registeredHost(for: request)
             return signer.mayRenewNow(after: shown)
                 ? .certificate(try signer.certificate(host).encoded) : .done
         }
@@ -210,7 +213,7 @@ struct HostRegistrar {
                 ManagerRegistrar.OfferedRoot(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
             return .done
         }
-        if !signer.mayOperate(request) { _ = try register.host(of: request) }
+        if !signer.mayOperate(request) { _ = try register.operatorHost(for: request) }
         return signer.mayRenewNow(after: request.former)
             ? .certificate(try signer.certificate(request).encoded) : .done
     }
@@ -283,17 +286,17 @@ struct HostRegistrar {
         NodeProgram.writeLogLine("renewed the issuer certificate")
     }
 
-    private func readRegister(at now: Now) throws -> HostRegister {
-        var register = HostRegister()
+    private func readRegister(at now: Now) throws -> HostRegistry {
+        var register = HostRegistry()
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
-            do { register = try HostRegister(canonical: bytes) } catch {
+            do { register = try HostRegistry(canonical: bytes) } catch {
                 throw FileError(
                     path, "the list of joined hosts is corrupt (\(error))", fix: "restore it from a backup")
             }
         }
         do {
             let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
-            if let bytes { try register.load(invitations: bytes, in: Now.boot, at: now) }
+            if let bytes { try register.loadInvitations(bytes, bootID: Now.boot, at: now) }
         } catch {
             // Continue without the invitations, because join tokens can be recreated and the joined hosts matter more.
             NodeProgram.writeLogLine(
@@ -304,13 +307,13 @@ struct HostRegistrar {
 
     /// Saves the register. The invitations are written first, so that a power failure between the two writes can't make a used
     /// join token valid again.
-    private func save(_ register: HostRegister, at now: Now) throws(FileError) {
+    private func save(_ register: HostRegistry, at now: Now) throws(FileError) {
         try save(invitationsOf: register, at: now)
         try FileBytes.replace(path, with: register.encoded())
     }
 
-    private func save(invitationsOf register: HostRegister, at now: Now) throws(FileError) {
-        guard let bytes = register.encodedInvitations(in: Now.boot, at: now) else {
+    private func save(invitationsOf register: HostRegistry, at now: Now) throws(FileError) {
+        guard let bytes = register.encodedInvitations(bootID: Now.boot, at: now) else {
             return try FileBytes.remove(invitationsPath)
         }
         try FileBytes.replace(invitationsPath, with: bytes)

@@ -30,11 +30,11 @@ struct HostSigner {
 
     /// Returns a register entry built from the certificate that a host presents. Returns nil without a host certificate, or if
     /// the certificate was signed manually and its root wasn't removed; such a certificate must be renewed manually.
-    func host(showing shown: Certificate?) -> HostRegister.Host? {
+    func host(showing shown: Certificate?) -> HostRegistry.Host? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
         else { return nil }
-        return HostRegister.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
+        return HostRegistry.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
     /// Returns whether the requesting host may have an operator or policy key: it is a manager, or has had such a certificate for
@@ -64,13 +64,13 @@ struct HostSigner {
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
-    func certificate(_ host: HostRegister.Host) throws -> Certificate {
-        try host.certificate(
+    func certificate(_ host: HostRegistry.Host) throws -> Certificate {
+        try host.issuerCertificate(
             of: domain.bundle.trustDomain, by: root, at: now, for: TestDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
     }
 
-    func certificate(ofGuest request: IssuerCertificateRequest, _ token: GuestRegister.Token) throws
+    func certificate(ofGuest request: IssuerCertificateRequest, _ token: GuestTokenRegistry.Token) throws
         -> Certificate
     {
         try token.guestCertificateContents(
@@ -82,7 +82,7 @@ struct HostSigner {
     func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
 
     func signSharedToken(
-        _ token: GuestRegister.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
+        _ token: GuestTokenRegistry.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
     )
         throws -> SharedGuestToken
     {

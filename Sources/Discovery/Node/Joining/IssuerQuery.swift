@@ -9,7 +9,7 @@ import Transport
 final class IssuerQuery {
     private let order: HostAdminRequest
     private let eventLoop: any EventLoop
-    private var socket: FrameSocket!
+    private var socket: ReconnectingFrameSocket!
     private var timer: Scheduled<Void>?
     private var completion: ((HostAdminReply?) -> Void)?
 
@@ -25,7 +25,7 @@ final class IssuerQuery {
         self.eventLoop = eventLoop
         self.completion = completion
         // Resend the request on every connection, so that it reaches an issuer that is restarting.
-        socket = FrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
+        socket = ReconnectingFrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
             [unowned self] event in
             switch event {
             case .connected: socket.send(self.order.encoded())

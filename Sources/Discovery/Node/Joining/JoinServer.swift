@@ -77,7 +77,7 @@ final class JoinServer {
             guard let bytes else { return }
             for saved in try SavedInvitation.decodeList(bytes) {
                 invitations[saved.secret.opaqueDomainID] = Invitation(
-                    secret: saved.secret, until: saved.end.time(in: Now.boot, at: now))
+                    secret: saved.secret, until: saved.end.monotonicTime(bootID: Now.boot, at: now))
             }
         } catch { logger.error("earlier join tokens are no longer valid: \(error)") }
         pruneSavedSecrets()
@@ -104,9 +104,13 @@ final class JoinServer {
 
     // MARK: Connections
 
-    func add(to keys: inout FirstFlightKeys) {
-        for (place, secret) in guestSecrets.all { keys.add([secret.tagKey], for: .invitation, of: place) }
-        for (place, entry) in invitations { keys.add([entry.secret.tagKey], for: .invitation, of: place) }
+    func add(to keys: inout HandshakeTagKeys) {
+        for (place, secret) in guestSecrets.all {
+            keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
+        }
+        for (place, entry) in invitations {
+            keys.addTagKeys([entry.secret.tagKey], for: .invitation, of: place)
+        }
     }
 
     /// Serves a connection whose first handshake message identifies an invitation or guest token and has a valid tag.

@@ -97,9 +97,9 @@ final class CallDispatcher: ServerConnectionDelegate {
         changed()
     }
 
-    func add(to keys: inout FirstFlightKeys, of domain: TrustDomainID) {
+    func add(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
         for callee in callees.values where callee.connection != nil {
-            for key in callee.keys { keys.add([key.tagKey], for: .xk, of: domain, topic: key.topic) }
+            for key in callee.keys { keys.addTagKeys([key.tagKey], for: .xk, of: domain, topic: key.topic) }
         }
     }
 
@@ -110,7 +110,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         let callee = callees.values.first { callee in
             callee.connection != nil
                 && callee.keys.contains {
-                    $0.topic == flight.preamble.topic && flight.isTagged(with: $0.tagKey)
+                    $0.topic == flight.preamble.topic && flight.hasValidTag(for: $0.tagKey)
                 }
         }
         guard let connection = callee?.connection else { return false }

@@ -130,7 +130,7 @@ final class HostPresence {
             topic: TopicID(name: TopicName.hosts, key: credential.discoveryKey),
             certificate: credential.certificate, incarnation: 1, sequence: sequence,
             timeToLive: Limits.announcementLife, endpoints: endpoints.isEmpty ? [.nowhere] : endpoints,
-            versions: Preamble.versions)
+            versions: HandshakePreamble.versions)
         announcement.extensions[KnownHost.versionKey] = Array(MeshRelease.version.utf8)
         announcement.extensions[KnownHost.sealsKey] = [1]
         announcement.capabilities =

@@ -46,7 +46,8 @@ extension Neighbours {
 
     /// Lets a host that was offline during its removal fetch the signed statements and the policy. The host doesn't become a neighbour.
     func sendRemovalNotice(to link: NeighbourLink) {
-        guard let bundle = delegate.bundle, !bundle.roster.isDisputed(by: link.session.offeredStatements)
+        guard let bundle = delegate.bundle,
+            !bundle.roster.isActiveManagerRemoved(byStatements: link.session.offeredStatements)
         else { return link.close(Neighbours.removal) }
         link.isShownRemoval = true
         sendManagerStatements(of: bundle, to: link)

@@ -99,9 +99,9 @@ extension Neighbours {
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
         var roster = roster
         roster.acceptValidStatements(statements)
-        let rule = TakeoverCheck(
+        let rule = ManagerTakeoverCheck(
             hosts: delegate.hosts, revoked: delegate.revokedKeyIDs, silence: silence, at: now.wall)
-        return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)
+        return statements.filter { $0.kind == .takeover && rule.acceptsTakeover($0, in: roster) }.map(\.id)
     }
 
     /// Periodically checks again whether to accept a standby's takeover as manager. If the issuer certificate's lifetime is under

@@ -119,7 +119,8 @@ extension Neighbours {
         _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour
     ) {
         guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
-        relays.fetchConnection(callee, at: endpoint, by: number.firstFlight(of: domain, discoveryKey))
+        relays.fetchConnection(
+            callee, at: endpoint, by: number.firstHandshakeMessage(of: domain, discoveryKey))
     }
 
     /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and those through which they dial.

@@ -82,10 +82,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     /// The search for other hosts on the internet, or nil if it is disabled.
     var internet: InternetSearch?
     private var timer: Scheduled<Void>?
-    private var handshakes: HandshakeSlots<TopicTable.Neighbour> = {
-        var capacity = HandshakeCapacity()
+    private var handshakes: PendingHandshakeLimiter<TopicTable.Neighbour> = {
+        var capacity = HandshakeLimits()
         capacity.handshaking = Limits.neighbourHandshakesMaximum
-        return HandshakeSlots(capacity: capacity)
+        return PendingHandshakeLimiter(capacity: capacity)
     }()
     private var refusals = RefusalLog()
     private var lastNumber: UInt64 = 0
@@ -116,7 +116,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             },
             announceOnLAN: { [unowned self] in announceOnLAN() },
             looked: { [unowned self] in
-                let addresses = Set(HostAddresses.all(isDual: true))
+                let addresses = Set(HostAddresses.all(includingIPv6: true))
                 updateKnownHosts(self.delegate.hosts)
                 perform(
                     neighbourhood.updateOwnAddresses(
@@ -267,16 +267,16 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var isListening: Bool { !listeners.isEmpty }
 
     /// The keys against which the first handshake messages of inbound connections are checked.
-    private var firstFlightKeys: FirstFlightKeys {
-        var keys = FirstFlightKeys()
+    private var firstFlightKeys: HandshakeTagKeys {
+        var keys = HandshakeTagKeys()
         if let own = credential.current {
             let key = FirstFlight.tagKey(discoveryKey: own.discoveryKey.bytes)
-            keys.add([key], for: .xx, of: own.bundle.id)
-            keys.add([key], for: .called, of: own.bundle.id)
+            keys.addTagKeys([key], for: .xx, of: own.bundle.id)
+            keys.addTagKeys([key], for: .called, of: own.bundle.id)
         }
         joins.add(to: &keys)
         for (place, secret) in guestTokens.sessionSecrets {
-            keys.add([secret.tagKey], for: .invitation, of: place)
+            keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
         }
         if let own = credential.current {
             calls.add(to: &keys, of: own.bundle.id)
@@ -316,7 +316,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         let session = NodeSession(
             accepting: own, makeEphemeral: HostCredential.makeEphemeralKey, at: Now.current())
         let link = add(session, seed: nil)
-        if let old = handshakes.admit(link.neighbour) { links[old]?.close("too many pending handshakes") }
+        if let old = handshakes.addHandshakingConnection(link.neighbour) {
+            links[old]?.close("too many pending handshakes")
+        }
         let bound = NIOLoopBound(link, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
             .channelOption(.writeBufferWaterMark, value: Neighbours.waterMark)

@@ -51,11 +51,11 @@ final class NodeListener {
     }
 
     /// Sets the keys that a peer's first handshake message must match.
-    func setKeys(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
+    func setKeys(_ keys: HandshakeTagKeys) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
 
     private func handleAcceptedSocket(_ socket: Int32) {
-        acceptor.releasePendingSlot()
-        guard let delegate, let flight = Socket.peekFirstFlight(on: socket) else {
+        acceptor.releasePendingConnectionSlot()
+        guard let delegate, let flight = Socket.peekFirstHandshakeMessage(on: socket) else {
             return Socket.abort(socket)
         }
         delegate.accept(socket, flight)
@@ -95,7 +95,7 @@ private final class RefusalMessageThrottle: @unchecked Sendable {
         }
         guard let before else { return nil }
         let why =
-            switch Socket.peekFirstFlight(on: socket)?.preamble.pattern {
+            switch Socket.peekFirstHandshakeMessage(on: socket)?.preamble.pattern {
             case nil: "the peer is not using the mesh/1 protocol"
             case .invitation?: "the peer's join token is not active on this host"
             case .xx?, .xk?, .called?:

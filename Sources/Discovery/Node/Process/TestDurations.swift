@@ -11,7 +11,7 @@ enum TestDurations {
         duration("MESH_ISSUER_SECONDS", Limits.issuerLifetime)
     }
     static var takeoverSilence: MonotonicTime.Duration {
-        duration(TakeoverCheck.variable, Limits.takeoverSilence)
+        duration(ManagerTakeoverCheck.variable, Limits.takeoverSilence)
     }
 
     private static func duration(_ name: String, _ usual: MonotonicTime.Duration) -> MonotonicTime.Duration {

@@ -96,10 +96,10 @@ final class RelayServer {
         changed()
     }
 
-    func add(to keys: inout FirstFlightKeys, of domain: TrustDomainID) {
+    func add(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
         guard relaying != .off else { return }
         for callee in callees.values.joined() + further {
-            keys.add([callee.tagKey], for: .xk, of: domain, topic: callee.topic)
+            keys.addTagKeys([callee.tagKey], for: .xk, of: domain, topic: callee.topic)
         }
     }
 
@@ -110,7 +110,7 @@ final class RelayServer {
     func relay(_ socket: Int32, _ flight: FirstFlight) {
         func callee(among callees: [RelayedCallee]) -> InstanceID? {
             callees.first {
-                $0.topic == flight.preamble.topic && flight.isTagged(with: $0.tagKey)
+                $0.topic == flight.preamble.topic && flight.hasValidTag(for: $0.tagKey)
             }?.instance
         }
         guard relaying != .off else { return Socket.abort(socket) }

@@ -84,7 +84,7 @@ private struct SplicerLoop {
         var held = 0
         var hasEnded = false
         var isOver = false
-        var pace = SocketPace()
+        var pace = TCPSendPacer()
 
         init(from: Int32, to: Int32) {
             self.from = from
@@ -227,7 +227,9 @@ private struct SplicerLoop {
                 }
             }
             if direction.held > 0, let pipe = direction.pipe {
-                if direction.held >= LinkPace.turnBytesMinimum { direction.pace.adjust(direction.to) }
+                if direction.held >= TCPPacingState.turnBytesMinimum {
+                    direction.pace.updatePacing(direction.to)
+                }
                 let count = mesh_splice(pipe.out, direction.to, direction.held)
                 if count > 0 {
                     direction.held -= count

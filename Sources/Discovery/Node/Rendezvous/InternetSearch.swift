@@ -31,7 +31,7 @@ final class InternetSearch {
     }
 
     private(set) var endpoints = FoundEndpoints()
-    private(set) var status = InternetSearchStatus()
+    private(set) var status = DHTSearchStatus()
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let facts: () -> SearchInputs?
@@ -172,7 +172,7 @@ final class InternetSearch {
         }
         process?.send(.begin(at: Array(entries.prefix(RendezvousLimits.entriesMaximum))))
         outcome = DHTNode.SearchOutcome()
-        let (today, other) = facts.key.rendezvousKeys(at: Now.current().wall)
+        let (today, other) = facts.key.dhtRendezvousKeys(at: Now.current().wall)
         open = [:]
         for (bytes, port) in [(today, facts.port), (other, nil)] {
             guard let key = DHTKey(bytes) else { continue }

@@ -64,11 +64,11 @@ package struct DomainManagers {
         host: KnownHost, left: MonotonicTime.Duration
     )] {
         let silence = Limits.takeoverSilence.shortened(
-            toSeconds: getenv(TakeoverCheck.variable).map { String(cString: $0) })
-        return TakeoverCheck(
+            toSeconds: getenv(ManagerTakeoverCheck.variable).map { String(cString: $0) })
+        return ManagerTakeoverCheck(
             hosts: hosts, revoked: revoked.union(ending), silence: silence, at: WallTime.current()
         )
-        .remainingWaits(for: roster)
+        .managersSeenTooRecently(in: roster)
     }
 
     /// Advice for a domain without a reachable manager. Nil if this host is a manager or has a `problem`, a manager responds, the

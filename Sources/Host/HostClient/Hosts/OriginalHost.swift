@@ -26,11 +26,11 @@ package enum OriginalHost {
         return nil
     }
 
-    package static func restoration(in file: String, of issuer: SigningPublicKey) -> HostRestoration? {
+    package static func restoration(in file: String, of issuer: SigningPublicKey) -> HostRestorationRecord? {
         guard FileStatus(file) != nil,
-            let bytes = try? FileContent.read(file, atMost: HostRestoration.bytesMaximum)
+            let bytes = try? FileContent.read(file, atMost: HostRestorationRecord.bytesMaximum)
         else { return nil }
-        return HostRestoration(canonical: bytes, of: issuer)
+        return HostRestorationRecord(canonical: bytes, of: issuer)
     }
 
     private static func isOriginalResponding(

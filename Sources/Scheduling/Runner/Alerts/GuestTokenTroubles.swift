@@ -37,14 +37,17 @@ struct GuestTokenTroubles {
         let policies: [SignedPolicy] = paths.policyFiles.compactMap {
             FileBytes.read($0, limit: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
         }
-        var review = GuestTokenReview(
+        var review = GuestTokenHealthCheck(
             bundle, hosts: Array(hosts.values), revoked: policies.revokedKeyIDs, at: .current())
-        let problems = store.tokens.compactMap { token in review.problem(of: token).map { (token, $0) } }
+        let problems = store.tokens.compactMap { token in
+            review.mostUrgentProblem(of: token).map { (token, $0) }
+        }
         // Report missing addresses only at the second check in a row, because a host that has just joined or started doesn't know
         // all addresses yet.
         found = problems.filter { $0.1 != .addressesGone || suspects.contains($0.0.terms.id) }.map {
             token, problem in
-            AlertCondition(.guestToken, token.shortID, on: host, "the token " + token.text(of: problem))
+            AlertCondition(
+                .guestToken, token.shortID, on: host, "the token " + token.problemDescription(problem))
         }
         suspects = Set(problems.map(\.0.terms.id))
         return found

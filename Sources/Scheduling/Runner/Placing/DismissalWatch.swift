@@ -36,7 +36,7 @@ final class DismissalWatch {
     }
 
     private func readStoredDismissal() -> HostExclusionReason? {
-        if HostRestoration(in: paths.replacedFile, paths) != nil { return .replaced }
+        if HostRestorationRecord(in: paths.replacedFile, paths) != nil { return .replaced }
         // Skip a host that has never known another host, which avoids parsing its policy.
         guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
             let issuer = PlacementContext.issuerCertificate(paths),

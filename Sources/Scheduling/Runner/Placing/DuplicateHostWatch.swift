@@ -8,10 +8,11 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-extension HostRestoration {
+extension HostRestorationRecord {
     /// Reads a restoration record. Returns nil if the file is unreadable, or doesn't belong to this host's current issuer.
     init?(in file: String, _ paths: MeshPaths) {
-        guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
+        guard let bytes = FileBytes.read(file, limit: HostRestorationRecord.bytesMaximum, followsLink: false)
+        else {
             return nil
         }
         self.init(bytes, paths)
@@ -29,7 +30,7 @@ extension CloneDetector {
             let secret = FileBytes.read(paths.withCurrentDomain.issuerKeyFile, limit: 32, followsLink: false),
             secret.count == 32
         else { return nil }
-        let restoration = HostRestoration(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
+        let restoration = HostRestorationRecord(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
         self.init(
             RunnerRunIdentity(
                 number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
@@ -41,7 +42,7 @@ final class DuplicateHostWatch {
     private let host: String
     private let paths: MeshPaths
     /// The restoration record of another machine that was restored from this host's backup and has replaced this host.
-    private(set) var replacement: HostRestoration?
+    private(set) var replacement: HostRestorationRecord?
     /// The clone detector; nil in the host scope, or if this user can't read the host's key.
     private var clones: CloneDetector?
 
@@ -59,14 +60,17 @@ final class DuplicateHostWatch {
     func receive(_ mark: RunnerRunIdentity) -> Bool { clones?.observeRun(mark) == true }
 
     func announceRestoration(to store: inout SharedStore?) {
-        guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
-        store?.write(HostRestoration.storeKey(of: host), own.encoded)
+        guard replacement == nil, let own = HostRestorationRecord(in: paths.restoredFile, paths) else {
+            return
+        }
+        store?.write(HostRestorationRecord.storeKey(of: host), own.encoded)
     }
 
     func receive(restoration bytes: [UInt8], store: inout SharedStore?) {
-        let own = HostRestoration(in: paths.restoredFile, paths)
+        let own = HostRestorationRecord(in: paths.restoredFile, paths)
         guard bytes != own?.encoded else { return }
-        guard let heard = HostRestoration(bytes, paths), own.map({ $0.time < heard.time }) ?? true else {
+        guard let heard = HostRestorationRecord(bytes, paths), own.map({ $0.time < heard.time }) ?? true
+        else {
             return announceRestoration(to: &store)
         }
         replacement = heard

@@ -132,7 +132,7 @@ extension PlacementContext {
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
             seals.sealing.receive(record: value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
-        } else if key == HostRestoration.storeKey(of: host) {
+        } else if key == HostRestorationRecord.storeKey(of: host) {
             duplicates.receive(restoration: value, store: &store)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
             guard let status = seals.sealing.open(status: value),

@@ -152,7 +152,7 @@ package struct RecordSignatures {
         if serials.last != made.leaf.serial { serials.append(made.leaf.serial) }
     }
 
-    private func matchesInstance(_ statement: RecordSignature, _ leaf: Certificate) -> Bool {
+    private func matchesInstance(_ statement: FlowLogSignedStatement, _ leaf: Certificate) -> Bool {
         guard leaf.instance == statement.instance else { return false }
         return instance.utf8.count != 32 || statement.instance.description == instance
     }
@@ -196,15 +196,15 @@ package struct RecordSignatures {
 
     private static func parseSignatureLine(
         _ line: [UInt8], after chain: [UInt8]
-    ) -> (statement: RecordSignature, signature: [UInt8], certificates: [String])? {
+    ) -> (statement: FlowLogSignedStatement, signature: [UInt8], certificates: [String])? {
         guard let json = JSON(parsing: line),
-            let mark = json["mark"].text.flatMap(RecordSignature.Occasion.init(rawValue:)),
+            let mark = json["mark"].text.flatMap(FlowLogSignedStatement.SigningReason.init(rawValue:)),
             let instance = json["instance"].text.flatMap({ [UInt8](hex: $0) }).flatMap(InstanceID.init),
             let incarnation = json["incarnation"].integer.flatMap({ UInt64(exactly: $0) }),
             let time = json["time"].text.flatMap(WallTime.milliseconds(rfc3339:)),
             let signature = json["signature"].text.flatMap({ [UInt8](hex: $0) })
         else { return nil }
-        let statement = RecordSignature(
+        let statement = FlowLogSignedStatement(
             mark: mark, instance: instance, incarnation: incarnation,
             time: WallTime(milliseconds: Int64(time)), chain: chain)
         return (statement, signature, json["certificates"].list.compactMap(\.text))

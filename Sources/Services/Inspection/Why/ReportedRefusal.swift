@@ -48,8 +48,8 @@ package struct ReportedRefusal {
         // If the rule allowed the flow, report the failure reason instead, because the rule doesn't explain the failure.
         guard record.verdict == "allow" || rule.isEmpty else { return rule }
         return switch record.json["reason"].text ?? "" {
-        case "workload-refused": Remedy.down
-        case "unreachable": Remedy.notRunning
+        case "workload-refused": RefusalAdvice.down
+        case "unreachable": RefusalAdvice.notRunning
         case "": "no reason recorded"
         case let reason: reason
         }
@@ -58,17 +58,17 @@ package struct ReportedRefusal {
     /// The suggested fix. If the callee's configuration is known, a fix computed from it is preferred; otherwise the fix in the
     /// record is. Either falls back to the other, so that older records get a fix too.
     var fix: String? {
-        if isCalleeManaged, let callee = workloadName("dst"), rule == Remedy.notRunning {
+        if isCalleeManaged, let callee = workloadName("dst"), rule == RefusalAdvice.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
         }
-        var refusal = Remedy.Refusal(
+        var refusal = RefusalAdvice.Refusal(
             rule: rule, direction: isOutbound ? .outbound : .inbound, source: workloadName("src"),
             destination: workloadName("dst"), address: record.json["dst"]["addr"].text ?? "",
             port: UInt16(clamping: record.json["port"].integer ?? 0),
             flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
         refusal.callee = callee
         let recorded = record.json["fix"].text
-        let today = Remedy(refusal)?.description
+        let today = RefusalAdvice(refusal)?.description
         return callee == nil ? recorded ?? today : today ?? recorded
     }
 

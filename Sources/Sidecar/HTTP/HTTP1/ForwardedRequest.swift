@@ -16,14 +16,14 @@ struct ForwardedRequest {
     /// The lowercased tokens of the `Connection` header.
     private var options: Set<String> = []
     /// The role of each header field, in order.
-    private let roles: [FieldRole]
+    private let roles: [HTTPHeaderRole]
 
     struct AmbiguousRequestError: Error {
         let reason: String
     }
 
     /// Validates the request in `reader`. Throws if different servers could parse it differently.
-    init(_ reader: HTTPReader) throws(AmbiguousRequestError) {
+    init(_ reader: HTTP1Reader) throws(AmbiguousRequestError) {
         method = reader.method
         roles = reader.fields.map(reader.role)
         isChunked = reader.isChunked
@@ -67,7 +67,7 @@ struct ForwardedRequest {
         keepsAlive = wantsKeepAlive && !isCutShort
     }
 
-    func writeHead(_ reader: HTTPReader, caller: String, to output: inout ByteBuffer) {
+    func writeHead(_ reader: HTTP1Reader, caller: String, to output: inout ByteBuffer) {
         output.writeString(method)
         output.writeStaticString(" ")
         output.writeBytes(reader.target)
@@ -84,11 +84,11 @@ struct ForwardedRequest {
         output.writeStaticString("Mesh-Caller: ")
         output.writeString(caller)
         output.writeStaticString("\r\n")
-        writeConnection(to: &output)
+        writeConnectionHeader(to: &output)
         let hopByHop: Set<String> = options.filter { !["close", "keep-alive", "upgrade", "te"].contains($0) }
         for (field, role) in zip(reader.fields, roles) {
             guard role == .other || role == .expect,
-                hopByHop.isEmpty || !hopByHop.contains(reader.name(of: field))
+                hopByHop.isEmpty || !hopByHop.contains(reader.lowercasedName(of: field))
             else { continue }
             reader.write(field, to: &output)
         }
@@ -97,7 +97,7 @@ struct ForwardedRequest {
 
     /// Writes the `Connection` header. The client's keep-alive and upgrade options carry over, because each client connection
     /// maps to exactly one connection to the program.
-    private func writeConnection(to output: inout ByteBuffer) {
+    private func writeConnectionHeader(to output: inout ByteBuffer) {
         if isWebSocket {
             output.writeStaticString("Connection: Upgrade\r\nUpgrade: websocket\r\n")
         } else if !keepsAlive {
@@ -107,7 +107,7 @@ struct ForwardedRequest {
         }
     }
 
-    func writeBody(_ reader: HTTPReader, to output: inout ByteBuffer) {
+    func writeBody(_ reader: HTTP1Reader, to output: inout ByteBuffer) {
         let count: Int = reader.body.reduce(0) { $0 + $1.count }
         guard count > 0 else { return }
         if isChunked { output.writeString(String(count, radix: 16) + "\r\n") }
@@ -115,7 +115,7 @@ struct ForwardedRequest {
         if isChunked { output.writeStaticString("\r\n") }
     }
 
-    func writeEnd(_ reader: HTTPReader, to output: inout ByteBuffer) {
+    func writeFinalChunk(_ reader: HTTP1Reader, to output: inout ByteBuffer) {
         guard isChunked else { return }
         output.writeStaticString("0\r\n")
         for field in reader.fields where reader.role(of: field) == .other { reader.write(field, to: &output) }
@@ -123,10 +123,10 @@ struct ForwardedRequest {
     }
 }
 
-enum FieldRole {
+enum HTTPHeaderRole {
     case host, contentLength, transferEncoding, connection, upgrade, expect, removed, invalid, other
 
-    private static let names: [(name: StaticString, role: FieldRole)] = [
+    private static let names: [(name: StaticString, role: HTTPHeaderRole)] = [
         ("host", .host), ("content-length", .contentLength), ("transfer-encoding", .transferEncoding),
         ("connection", .connection), ("upgrade", .upgrade), ("expect", .expect), ("mesh-caller", .removed),
         ("keep-alive", .removed), ("proxy-connection", .removed), ("http2-settings", .removed),
@@ -149,12 +149,12 @@ enum FieldRole {
     }
 }
 
-extension HTTPReader {
-    fileprivate func role(of field: Field) -> FieldRole {
-        fieldBytes.withUnsafeBufferPointer { FieldRole(UnsafeBufferPointer(rebasing: $0[field.name])) }
+extension HTTP1Reader {
+    fileprivate func role(of field: Field) -> HTTPHeaderRole {
+        fieldBytes.withUnsafeBufferPointer { HTTPHeaderRole(UnsafeBufferPointer(rebasing: $0[field.name])) }
     }
 
-    fileprivate func name(of field: Field) -> String { Self.lowercased(fieldBytes[field.name]) }
+    fileprivate func lowercasedName(of field: Field) -> String { Self.lowercased(fieldBytes[field.name]) }
 
     /// The lowercased items of a comma-separated value.
     fileprivate func tokens(of field: Field) -> [String] {

@@ -12,17 +12,17 @@ import SidecarProtocol
 import Workloads
 
 final class HTTP1Balancer: HTTPRelay {
-    private enum Phase { case head, body, complete }
+    private enum MessagePhase { case head, body, complete }
 
     private let pool: UpstreamPool
-    private let caller: HTTPPipe
-    private let requests = HTTPReader(.requestBoundaries)
-    private let responses = ResponseReader()
+    private let caller: HTTPProcessStream
+    private let requests = HTTP1Reader(.requestBoundaries)
+    private let responses = HTTP1ResponseReader()
     /// The connection to the instance that is handling the current request, or nil between requests.
-    private var upstream: Upstream?
+    private var upstream: UpstreamConnection?
     private var ticket: RequestBalancer.PendingRequest?
-    private var request: Phase = .head
-    private var response: Phase = .head
+    private var request: MessagePhase = .head
+    private var response: MessagePhase = .head
     private var isHeadRequest: Bool = false
     private var keepsAlive: Bool = true
     private var isTunnel: Bool = false
@@ -36,7 +36,7 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     // Authorization rules are ignored here, because the callee's sidecar enforces them.
-    func adopt(_ grant: RequestGrant) {}
+    func applyRequestGrant(_ grant: HTTPRequestPermissions) {}
     var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
 
@@ -45,15 +45,15 @@ final class HTTP1Balancer: HTTPRelay {
     private var abandonedAt: MonotonicTime? { caller.hasEnded ? ticket?.overdueAt : nil }
 
     func run(at now: MonotonicTime) -> Bool {
-        while !isTunnel, step() {}
-        guard let upstream else { return !caller.isAtEnd && pool.shouldKeepIdleCaller() }
+        while !isTunnel, relayNextStep() {}
+        guard let upstream else { return !caller.isAtEnd && pool.shouldKeepIdleClient() }
         pool.closeUnused()
         guard isTunnel || caller.isReset else {
             if caller.isAtEnd { upstream.pipe.finish() }
-            if let abandonedAt, abandonedAt <= now { pool.finishTicket(&ticket, .cancelled) }
+            if let abandonedAt, abandonedAt <= now { pool.reportRequestResult(&ticket, .cancelled) }
             return true
         }
-        pool.finishTicket(&ticket, .cancelled)
+        pool.reportRequestResult(&ticket, .cancelled)
         copy(from: upstream.pipe, to: caller)
         copy(from: caller, to: upstream.pipe)
         if upstream.pipe.isReset {
@@ -63,7 +63,7 @@ final class HTTP1Balancer: HTTPRelay {
         return !caller.isReset && !upstream.pipe.isReset && !(caller.isAtEnd && upstream.pipe.isAtEnd)
     }
 
-    private func copy(from source: HTTPPipe, to destination: HTTPPipe) {
+    private func copy(from source: HTTPProcessStream, to destination: HTTPProcessStream) {
         while source.hasInput, !destination.isCongested || source.isReset {
             source.consumeInput(destination.write)
         }
@@ -71,7 +71,7 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     /// Performs one step of relaying. Returns false if no progress is possible now.
-    private func step() -> Bool {
+    private func relayNextStep() -> Bool {
         if let upstream, response != .complete, upstream.pipe.hasInput,
             !caller.isCongested || upstream.pipe.isReset
         {
@@ -94,7 +94,7 @@ final class HTTP1Balancer: HTTPRelay {
 
     private func readRequest(_ input: inout UnsafeRawBufferPointer) {
         let all: UnsafeRawBufferPointer = input
-        var event: HTTPReader.Event = requests.read(&input)
+        var event: HTTP1Reader.Event = requests.read(&input)
         // Ignore input between requests, because some clients send an empty line after a body.
         if upstream == nil, event == .needsInput, !requests.isInHead { return }
         if event == .head {
@@ -118,12 +118,12 @@ final class HTTP1Balancer: HTTPRelay {
 
     private func readResponse(_ input: inout UnsafeRawBufferPointer) {
         let all: UnsafeRawBufferPointer = input
-        var event: HTTPReader.Event = responses.read(&input)
+        var event: HTTP1Reader.Event = responses.read(&input)
         if event == .head {
             let status: Int = responses.status
             if isHeadRequest { responses.skipBody() }
             if status >= 200 || status == 101 {
-                pool.finishTicket(&ticket, status < 500 ? .succeeded : .failed)
+                pool.reportRequestResult(&ticket, status < 500 ? .succeeded : .failed)
                 response = .body
                 isTunnel = status == 101 || !keepsAlive || !responses.keepsAlive || responses.mayHaveLateChunk
             }
@@ -135,13 +135,13 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     private func chooseUpstream() {
-        let choice = pool.choose(insteadOf: upstream)
+        let choice = pool.chooseUpstream(insteadOf: upstream)
         (upstream, ticket) = (choice?.upstream, choice?.ticket)
         upstream?.isInUse = true
     }
 
-    private func retry(after failed: Upstream) {
-        pool.finishTicket(&ticket, caller.hasEnded ? .cancelled : .failed)
+    private func retry(after failed: UpstreamConnection) {
+        pool.reportRequestResult(&ticket, caller.hasEnded ? .cancelled : .failed)
         guard isRepeatable, pool.isWorthRetrying(after: failed) else {
             isTunnel = true
             return

@@ -16,23 +16,23 @@ import Workloads
 final class HTTPExchange {
 
     /// How one side's connection is closed after its pending output has been sent.
-    enum Ending { case finish, reset }
+    enum CloseMode { case finish, reset }
 
     private enum RequestState { case head, body, discardedBody, complete, tunnel, closed }
     private enum ResponseState { case idle, head, body, tunnel }
 
-    // The pending output and events. `HTTP1Inspector` removes them once it has sent or handled them.
+    // The pending output and events. `HTTP1ServerRelay` removes them once it has sent or handled them.
     var toProgram = ByteBuffer()
     var toCaller = ByteBuffer()
     var events: [RequestEvent] = []
-    private(set) var callerEnding: Ending?
-    private(set) var programEnding: Ending?
+    private(set) var callerEnding: CloseMode?
+    private(set) var programEnding: CloseMode?
     /// When the first bytes of an incomplete request head arrived.
     private(set) var headStartedAt: MonotonicTime?
 
-    private var grant: RequestGrant
-    private let requests = HTTPReader(.requests)
-    private let responses = ResponseReader()
+    private var grant: HTTPRequestPermissions
+    private let requests = HTTP1Reader(.requests)
+    private let responses = HTTP1ResponseReader()
     private var requestState: RequestState = .head
     private var responseState: ResponseState = .idle
     private var request: ForwardedRequest?
@@ -44,10 +44,10 @@ final class HTTPExchange {
     /// The incomplete response head, which is buffered so that mesh can still send its own response instead.
     private var responseHead = ByteBuffer()
     private var hasCallerEnded: Bool = false
-    /// The terminating chunk that may still follow a bodiless response. See `ResponseReader.mayHaveLateChunk`.
+    /// The terminating chunk that may still follow a bodiless response. See `HTTP1ResponseReader.mayHaveLateChunk`.
     private var lateChunk: ArraySlice<UInt8> = []
 
-    init(_ grant: RequestGrant) { self.grant = grant }
+    init(_ grant: HTTPRequestPermissions) { self.grant = grant }
 
     /// Whether all further input is discarded.
     var isClosed: Bool { requestState == .closed }
@@ -89,7 +89,7 @@ final class HTTPExchange {
                 input = UnsafeRawBufferPointer(start: nil, count: 0)
                 return
             }
-            let event: HTTPReader.Event = requests.read(&input)
+            let event: HTTP1Reader.Event = requests.read(&input)
             if requestState == .body { request?.writeBody(requests, to: &toProgram) }
             switch event {
             case .needsInput:
@@ -97,7 +97,7 @@ final class HTTPExchange {
                 return
             case .head: startRequest(at: now)
             case .end:
-                if requestState == .body { request?.writeEnd(requests, to: &toProgram) }
+                if requestState == .body { request?.writeFinalChunk(requests, to: &toProgram) }
                 requestState = .complete
                 if responseState == .idle { finishRequest() }
             case .malformed: fail(.malformed(requests.problem))
@@ -113,7 +113,7 @@ final class HTTPExchange {
         self.request = request
         keepsAlive = request.keepsAlive
         isAwaitingContinue = request.expectsContinue && request.hasBody
-        switch grant.decide(request.method, requests.target) {
+        switch grant.authorizeRequest(method: request.method, target: requests.target) {
         case .allowed(let rule, let objection):
             if let objection {
                 events.append(RequestEvent(objection, of: request.method, requests.target, isEnforced: false))
@@ -145,10 +145,10 @@ final class HTTPExchange {
 
     func receiveFromProgram(_ bytes: UnsafeRawBufferPointer, at now: MonotonicTime) {
         var input: UnsafeRawBufferPointer = bytes
-        forwardLateChunk(&input)
+        forwardTrailingEmptyChunk(&input)
         while responseState == .head || responseState == .body {
             let before: UnsafeRawBufferPointer = input
-            let event: HTTPReader.Event = responses.read(&input)
+            let event: HTTP1Reader.Event = responses.read(&input)
             guard event != .malformed else { return fail(.badResponse(responses.problem)) }
             let consumed = UnsafeRawBufferPointer(rebasing: before[..<(before.count - input.count)])
             if responseState == .body {
@@ -159,7 +159,7 @@ final class HTTPExchange {
             if event == .needsInput { return }
             if event == .head { startResponse(at: now) } else if responseState == .body { finishResponse() }
         }
-        forwardLateChunk(&input)
+        forwardTrailingEmptyChunk(&input)
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
@@ -168,10 +168,10 @@ final class HTTPExchange {
             close()
             programEnding = programEnding ?? .finish
         }
-        readBacklog(at: now)
+        readPipelinedRequests(at: now)
     }
 
-    private func forwardLateChunk(_ input: inout UnsafeRawBufferPointer) {
+    private func forwardTrailingEmptyChunk(_ input: inout UnsafeRawBufferPointer) {
         while !lateChunk.isEmpty, let byte = input.first {
             guard lateChunk.popFirst() == byte else {
                 lateChunk = []
@@ -220,7 +220,7 @@ final class HTTPExchange {
         }
     }
 
-    private func readBacklog(at now: MonotonicTime) {
+    private func readPipelinedRequests(at now: MonotonicTime) {
         guard backlog.readableBytes > 0 else { return }
         var waiting: ByteBuffer = backlog
         waiting.readWithUnsafeReadableBytes { bytes in
@@ -251,17 +251,18 @@ final class HTTPExchange {
     // MARK: Refusals
 
     /// Applies new authorization rules, including to the request in progress.
-    func updateGrant(_ grant: RequestGrant) {
+    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
         self.grant = grant
         guard let request, requestState != .discardedBody,
-            case .refused(let refusal) = grant.decide(request.method, requests.target)
+            case .refused(let refusal) = grant.authorizeRequest(
+                method: request.method, target: requests.target)
         else { return }
         record(refusal, of: request)
         rule = RequestDecision.noRule
         fail(.refused(refusal, caller: grant.caller))
     }
 
-    func expireHead(at now: MonotonicTime) {
+    func failIfHeadTimedOut(at now: MonotonicTime) {
         if let headStartedAt, now - headStartedAt >= Limits.requestHeadTimeout { fail(.timeout) }
     }
 
@@ -270,14 +271,14 @@ final class HTTPExchange {
             RequestEvent(refusal, of: request.method, requests.target))
     }
 
-    private func respond(_ response: LocalResponse) {
+    private func respond(_ response: ProxyErrorResponse) {
         response.write(to: &toCaller, hasBody: request?.method != "HEAD", keepsAlive: keepsAlive)
         events.append(.counted(rule: rule, response.outcome, latency: nil))
     }
 
     /// Closes the connection after an error. A side that has received part of a message gets a reset, so that the part isn't
     /// mistaken for a complete message.
-    private func fail(_ response: LocalResponse) {
+    private func fail(_ response: ProxyErrorResponse) {
         if let failure = response.failure {
             events.append(
                 RequestEvent(failure, of: requests.method, requests.isTargetComplete ? requests.target : []))

@@ -15,7 +15,7 @@ final class HTTP2Codec {
         case unsendable(HTTP2StreamID)
     }
 
-    // The pending output and events. `HTTP2Endpoint` removes them once it has sent or handled them.
+    // The pending output and events. `HTTP2Connection` removes them once it has sent or handled them.
     var output = ByteBuffer()
     var events: [Event] = []
     /// The error code once the peer has violated the protocol; otherwise nil.
@@ -65,7 +65,7 @@ final class HTTP2Codec {
 
     func receive(_ input: UnsafeRawBufferPointer) {
         guard failure == nil else { return }
-        guard let bytes = adapter.adapt(input, ignoredStream: makeIgnoredStream) else {
+        guard let bytes = adapter.rewriteInboundBytes(input, ignoredStream: makeDummyStream) else {
             failure = .protocolError
             return
         }
@@ -74,17 +74,17 @@ final class HTTP2Codec {
     }
 
     /// Allocates the stream ID for a client's next request.
-    func nextStream() -> HTTP2StreamID {
+    func allocateStreamID() -> HTTP2StreamID {
         lastStream += 2
         return HTTP2StreamID(lastStream)
     }
 
     /// Opens and resets a stream in SwiftNIO without sending anything to the peer, and returns its ID. SwiftNIO discards headers
     /// received on that stream. The request's headers are all in HPACK's static table, so the compression state stays in sync.
-    private func makeIgnoredStream() -> UInt32? {
+    private func makeDummyStream() -> UInt32? {
         guard lastStream < 1 << 30 else { return nil }
         let (stream, outputEnd, eventCount): (HTTP2StreamID, Int, Int) = (
-            nextStream(), output.writerIndex, events.count
+            allocateStreamID(), output.writerIndex, events.count
         )
         send(.headers(.init(headers: [":method": "GET", ":scheme": "http", ":path": "/"])), on: stream)
         let isOpen: Bool = output.writerIndex > outputEnd
@@ -129,7 +129,7 @@ final class HTTP2Codec {
     }
 
     /// Writes a PING frame directly, because SwiftNIO sees a client's pings only as acknowledgements (see `HTTP2FrameAdapter`).
-    func sendPing(_ data: HTTP2PingData, isAnswer: Bool) {
+    func sendPing(_ data: HTTP2PingData, isAck isAnswer: Bool) {
         HTTP2FrameAdapter.writeHeader(
             .ping, length: 8, flags: isAnswer ? HTTP2FrameAdapter.acknowledgement : 0, to: &output)
         // Write the data as an integer, because its `Collection` conformance omits the last byte.
@@ -140,7 +140,7 @@ final class HTTP2Codec {
     /// value yet isn't disconnected.
     ///
     /// - Parameter isFirst: whether `output` still starts with the server's initial SETTINGS frame, whose first value is then patched.
-    func announce(streamsMaximum: Int, isFirst: Bool) {
+    func announce(maxConcurrentStreams streamsMaximum: Int, isInitialSettings isFirst: Bool) {
         guard !isFirst else {
             output.setInteger(UInt32(streamsMaximum), at: output.readerIndex + 11)
             return

@@ -11,7 +11,7 @@ import NIOCore
 import Primitives
 
 struct HTTP2FrameAdapter {
-    enum Kind: UInt8 {
+    enum HTTP2FrameType: UInt8 {
         case headers = 1
         case reset = 3
         case settings = 4
@@ -51,7 +51,9 @@ struct HTTP2FrameAdapter {
     /// Rewrites the peer's bytes for SwiftNIO. Returns nil if the peer's first frame isn't SETTINGS.
     ///
     /// - Parameter ignoredStream: returns a stream whose headers SwiftNIO decodes and discards.
-    mutating func adapt(_ bytes: UnsafeRawBufferPointer, ignoredStream: () -> UInt32?) -> ByteBuffer? {
+    mutating func rewriteInboundBytes(_ bytes: UnsafeRawBufferPointer, ignoredStream: () -> UInt32?)
+        -> ByteBuffer?
+    {
         var output: ByteBuffer = ByteBufferAllocator().buffer(capacity: bytes.count)
         var offset: Int = 0
         while offset < bytes.count {
@@ -69,8 +71,9 @@ struct HTTP2FrameAdapter {
                 else { continue }
                 header.clear()
                 if !isServer {
-                    moveLateHeaders(
-                        Kind(rawValue: UInt8(truncatingIfNeeded: word)), flags: flags, stream: stream,
+                    redirectHeadersOfEndedStream(
+                        HTTP2FrameType(rawValue: UInt8(truncatingIfNeeded: word)), flags: flags,
+                        stream: stream,
                         to: ignoredStream)
                 }
                 startFrame(word, flags: flags, stream: substitute ?? stream, in: &output)
@@ -81,8 +84,8 @@ struct HTTP2FrameAdapter {
         return output
     }
 
-    private mutating func moveLateHeaders(
-        _ kind: Kind?, flags: UInt8, stream: UInt32, to ignoredStream: () -> UInt32?
+    private mutating func redirectHeadersOfEndedStream(
+        _ kind: HTTP2FrameType?, flags: UInt8, stream: UInt32, to ignoredStream: () -> UInt32?
     ) {
         guard kind != .continuation else { return }
         substitute =
@@ -99,7 +102,7 @@ struct HTTP2FrameAdapter {
     ) {
         var flags: UInt8 = flags
         (remaining, isDropping) = (Int(word >> 8), false)
-        switch Kind(rawValue: UInt8(truncatingIfNeeded: word)) {
+        switch HTTP2FrameType(rawValue: UInt8(truncatingIfNeeded: word)) {
         case .headers: lastStream = max(lastStream, stream)
         case .reset: isDropping = isServer && stream > lastStream
         case .ping where isServer:
@@ -133,7 +136,7 @@ struct HTTP2FrameAdapter {
             output.writeBuffer(&rest)
             return
         }
-        var kind: Kind = .headers
+        var kind: HTTP2FrameType = .headers
         while rest.readableBytes > 0,
             let part = rest.readSlice(length: min(rest.readableBytes, payloadBytesMaximum))
         {
@@ -147,7 +150,7 @@ struct HTTP2FrameAdapter {
     }
 
     static func writeHeader(
-        _ kind: Kind, length: Int, flags: UInt8 = 0, stream: UInt32 = 0, to output: inout ByteBuffer
+        _ kind: HTTP2FrameType, length: Int, flags: UInt8 = 0, stream: UInt32 = 0, to output: inout ByteBuffer
     ) {
         output.writeMultipleIntegers(UInt32(length) << 8 | UInt32(kind.rawValue), flags, stream)
     }

@@ -12,16 +12,16 @@ import SidecarProtocol
 
 final class HTTP2Relay: HTTPRelay {
     private let pool: UpstreamPool
-    private let caller: HTTP2Endpoint
+    private let caller: HTTP2Connection
     /// The request rules to enforce in the server's sidecar, or nil in the client's sidecar.
-    private var inspection: InspectionContext?
+    private var inspection: HTTPInspectionContext?
     /// The streams to reset with REFUSED_STREAM at the end of the current `run`.
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
 
     /// The time until which requests get an error response because the program doesn't speak HTTP/2; otherwise nil.
     private var wrongVersionUntil: MonotonicTime?
-    private var pings = HTTP2Pings()
+    private var pings = HTTP2PingForwarder()
     private var restartCount: Int = 0
     /// The deadline for the current instance's first SETTINGS frame. If it passes, the client's connection moves to another
     /// instance. Nil if there is no alternative.
@@ -33,17 +33,17 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private static let wrongVersion: LocalResponse = .badResponse(
+    private static let wrongVersion: ProxyErrorResponse = .badResponse(
         "it isn't HTTP/2; if the program uses another protocol, serve the port as tcp")
 
     /// The maximum number of times that a request, or a new connection, is moved to another upstream.
     private static let movesMaximum: Int = 3
     private static let settingsWait: MonotonicTime.Duration = .milliseconds(500)
 
-    init(_ pool: UpstreamPool, inspection: InspectionContext?) {
+    init(_ pool: UpstreamPool, inspection: HTTPInspectionContext?) {
         self.pool = pool
         self.inspection = inspection
-        caller = HTTP2Endpoint(.server, pipe: pool.caller)
+        caller = HTTP2Connection(.server, pipe: pool.caller)
         pool.isMultiplexed = true
     }
 
@@ -52,8 +52,8 @@ final class HTTP2Relay: HTTPRelay {
             ? caller.unsentByteCount : pool.upstreams.reduce(0) { $0 + ($1.endpoint?.unsentByteCount ?? 0) }
     }
 
-    private func endpoint(of upstream: Upstream) -> HTTP2Endpoint {
-        let endpoint: HTTP2Endpoint = upstream.endpoint ?? HTTP2Endpoint(.client, pipe: upstream.pipe)
+    private func http2Connection(for upstream: UpstreamConnection) -> HTTP2Connection {
+        let endpoint: HTTP2Connection = upstream.endpoint ?? HTTP2Connection(.client, pipe: upstream.pipe)
         upstream.endpoint = endpoint
         return endpoint
     }
@@ -62,7 +62,7 @@ final class HTTP2Relay: HTTPRelay {
         self.now = now
         repeat {
             for upstream in pool.upstreams {
-                while let event = endpoint(of: upstream).nextEvent() { handleResponse(event) }
+                while let event = http2Connection(for: upstream).nextEvent() { handleResponse(event) }
                 if inspection != nil, upstream.endpoint?.isNotHTTP2 == true {
                     wrongVersionUntil = now + .seconds(10)
                 }
@@ -73,10 +73,10 @@ final class HTTP2Relay: HTTPRelay {
             for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
             for upstream in pool.upstreams { expireRequests(on: upstream) }
             caller.sendQueued()
-            announceLimit()
+            announceStreamLimit()
             for upstream in pool.upstreams { upstream.endpoint?.flush() }
             pool.closeUnused()
-            guard caller.announcedMaximum != nil || ensureUpstream() else { return abortUnanswered() }
+            guard caller.announcedMaximum != nil || ensureUpstream() else { return abortClientConnection() }
             pings.acknowledgePending(to: caller, pool)
             if !acceptsRequests { caller.refuseNewStreams(including: declined) }
             while let stream = declined.popLast() { caller.reset(stream, .refusedStream) }
@@ -89,14 +89,14 @@ final class HTTP2Relay: HTTPRelay {
 
     // MARK: Waiting for the program's settings
 
-    private func announceLimit() {
+    private func announceStreamLimit() {
         let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
             upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
         }
         // Announce a default limit after an error, so that the client can read mesh's error response.
         let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
-            caller.announce(streamsMaximum: limit)
+            caller.announce(maxConcurrentStreams: limit)
         }
     }
 
@@ -111,7 +111,7 @@ final class HTTP2Relay: HTTPRelay {
         }
         if let due = settingsDueAt, now >= due {
             (restartCount, settingsDueAt) = (restartCount + 1, nil)
-            _ = endpoint(of: pool.openNewUpstream(insteadOf: silent))
+            _ = http2Connection(for: pool.openNewUpstream(insteadOf: silent))
             retryRequests(on: silent)
             pool.remove(silent)
         }
@@ -125,18 +125,18 @@ final class HTTP2Relay: HTTPRelay {
         guard pool.upstreams.isEmpty else { return true }
         guard pool.route != nil, !pool.isExpired, restartCount < Self.movesMaximum else { return false }
         restartCount += 1
-        endpoint(of: pool.openNewUpstream()).flush()
+        http2Connection(for: pool.openNewUpstream()).flush()
         return true
     }
 
     /// Resets the client's connection because the program never responded, as would happen on a direct connection. Returns false.
-    private func abortUnanswered() -> Bool {
-        for stream in caller.streams.values { if let call = stream.call.take() { detach(call) } }
+    private func abortClientConnection() -> Bool {
+        for stream in caller.streams.values { if let call = stream.call.take() { detachFromUpstream(call) } }
         caller.abort()
         return false
     }
 
-    private func expireRequests(on upstream: Upstream) {
+    private func expireRequests(on upstream: UpstreamConnection) {
         while let (stream, deadline, isAtLimit) = upstream.endpoint?.oldestUnstarted, deadline <= now,
             let call = stream.call
         {
@@ -145,8 +145,10 @@ final class HTTP2Relay: HTTPRelay {
                 ? "the program's limit of \(upstream.endpoint?.streamsMaximum ?? 0) streams stayed reached for "
                     + "\(Limits.http2LimitWait.milliseconds / 1_000) s"
                 : "the program didn't take the request within \(Limits.http2ProgramWait.milliseconds / 1_000) s"
-            pool.reportExpiry(of: RequestEvent.text(call.method, call.target), reason)
-            if caller.announcedMaximum == nil { caller.announce(streamsMaximum: Limits.http2StreamsMaximum) }
+            pool.reportQueueTimeout(of: RequestEvent.formatRequestLine(call.method, call.target), reason)
+            if caller.announcedMaximum == nil {
+                caller.announce(maxConcurrentStreams: Limits.http2StreamsMaximum)
+            }
             fail(call, .expired(reason))
         }
     }
@@ -159,7 +161,7 @@ final class HTTP2Relay: HTTPRelay {
             ?? (pool.upstreams.first?.endpoint?.acceptsNewStreams == true)
     }
 
-    private func handleRequest(_ event: HTTP2Endpoint.Event) {
+    private func handleRequest(_ event: HTTP2Connection.Event) {
         switch event {
         case .complaint: break
         case .ping(let data): pings.receive(data, from: caller, pool, at: now)
@@ -168,13 +170,13 @@ final class HTTP2Relay: HTTPRelay {
                 RequestEvent(.failure("invalid request: it breaks the rules of HTTP/2"), of: "", []))
             inspection?.report(.counted(rule: RequestDecision.noRule, .invalid, latency: nil))
         case .headers(let stream, let fields, let isEnd):
-            guard let call = stream.call else { return start(stream, fields, isEnd: isEnd) }
+            guard let call = stream.call else { return startRequest(stream, fields, isEnd: isEnd) }
             guard inspection != nil else { return forward(ByteBuffer(), ending: .trailers(fields), of: call) }
             guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
             guard !fields.hasReplacedBytes else {
                 return fail(call, .malformed(HPACKHeaders.replacedBytesProblem))
             }
-            forward(ByteBuffer(), ending: .trailers(fields.forwarded(from: nil)), of: call)
+            forward(ByteBuffer(), ending: .trailers(fields.forwardedHeaders(callerIdentity: nil)), of: call)
         case .data(let stream, let bytes, let isEnd):
             if let call = stream.call { forward(bytes, ending: isEnd ? .plain : nil, of: call) }
         case .closed(let stream, let closure):
@@ -182,15 +184,15 @@ final class HTTP2Relay: HTTPRelay {
             recordOutcome(call, call.response?.outcome ?? .aborted)
             // Don't reset a stream that finished normally: after an early response, the end of the request may still be in
             // transit to the program.
-            detach(call, resetting: closure != .finished)
+            detachFromUpstream(call, resetting: closure != .finished)
         }
     }
 
-    private func start(_ stream: HTTP2Stream, _ fields: HPACKHeaders, isEnd: Bool) {
-        let call = HTTP2Call(stream, fields, at: now)
+    private func startRequest(_ stream: HTTP2Stream, _ fields: HPACKHeaders, isEnd: Bool) {
+        let call = HTTP2Exchange(stream, fields, at: now)
         stream.call = call
         guard let inspection else {
-            let request = HTTP2Call.Replay(headers: fields, isBodiless: isEnd)
+            let request = HTTP2Exchange.RetryBuffer(headers: fields, isBodiless: isEnd)
             call.replay = request
             return send(request, of: call)
         }
@@ -200,7 +202,7 @@ final class HTTP2Relay: HTTPRelay {
             return fail(call, .malformed(problem))
         }
         guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
-        switch inspection.grant.decide(call.method, call.target) {
+        switch inspection.grant.authorizeRequest(method: call.method, target: call.target) {
         case .refused(let refusal): refuse(call, refusal, inspection)
         case .allowed(let rule, let objection):
             call.rule = rule
@@ -208,23 +210,28 @@ final class HTTP2Relay: HTTPRelay {
                 inspection.report(RequestEvent(objection, of: call.method, call.target, isEnforced: false))
             }
             send(
-                HTTP2Call.Replay(headers: fields.forwarded(from: inspection.grant.caller), isBodiless: isEnd),
+                HTTP2Exchange.RetryBuffer(
+                    headers: fields.forwardedHeaders(callerIdentity: inspection.grant.caller),
+                    isBodiless: isEnd),
                 of: call)
         }
     }
 
-    private func send(_ request: HTTP2Call.Replay, of call: HTTP2Call, insteadOf failed: Upstream? = nil) {
-        guard let (upstream, ticket) = pool.choose(insteadOf: failed) else {
+    private func send(
+        _ request: HTTP2Exchange.RetryBuffer, of call: HTTP2Exchange,
+        insteadOf failed: UpstreamConnection? = nil
+    ) {
+        guard let (upstream, ticket) = pool.chooseUpstream(insteadOf: failed) else {
             return wrongVersionUntil == nil ? refuseForRetry(call) : fail(call, Self.wrongVersion)
         }
-        let endpoint: HTTP2Endpoint = endpoint(of: upstream)
-        let stream: HTTP2Stream = endpoint.open(request.headers, isEnd: request.isBodiless, at: now)
+        let endpoint: HTTP2Connection = http2Connection(for: upstream)
+        let stream: HTTP2Stream = endpoint.openStream(request.headers, isEnd: request.isBodiless, at: now)
         (call.upstream, call.ticket, call.stream.counterpart) = (upstream, ticket, stream)
         (stream.call, stream.counterpart) = (call, call.stream)
         if failed != nil { endpoint.send(request.body, ending: request.ending, on: stream) }
     }
 
-    private func forward(_ bytes: ByteBuffer, ending: HTTP2Stream.Ending?, of call: HTTP2Call) {
+    private func forward(_ bytes: ByteBuffer, ending: HTTP2Stream.StreamTerminator?, of call: HTTP2Exchange) {
         guard let stream = call.stream.counterpart else { return }
         call.upstream?.endpoint?.send(bytes, ending: ending, on: stream)
         if (call.replay?.body.readableBytes ?? 0) + bytes.readableBytes > Limits.replayBytesMaximum {
@@ -235,8 +242,8 @@ final class HTTP2Relay: HTTPRelay {
     }
 
     /// Separates a call from its upstream stream, whose further events are then ignored.
-    private func detach(_ call: HTTP2Call, resetting: Bool = true) {
-        pool.finishTicket(&call.ticket, .cancelled)
+    private func detachFromUpstream(_ call: HTTP2Exchange, resetting: Bool = true) {
+        pool.reportRequestResult(&call.ticket, .cancelled)
         guard let stream = call.stream.counterpart.take(), let upstream = call.upstream.take() else { return }
         (stream.call, stream.counterpart) = (nil, nil)
         if resetting { upstream.endpoint?.reset(stream, .cancel) }
@@ -244,7 +251,7 @@ final class HTTP2Relay: HTTPRelay {
 
     // MARK: Responses
 
-    private func handleResponse(_ event: HTTP2Endpoint.Event) {
+    private func handleResponse(_ event: HTTP2Connection.Event) {
         switch event {
         case .invalid, .ping: break
         case .complaint(let reason): caller.sendEnhanceYourCalm(reason)
@@ -271,26 +278,28 @@ final class HTTP2Relay: HTTPRelay {
             caller.send(bytes, ending: isEnd ? .plain : nil, on: call.stream)
             recordResponseProgress(to: call, isEnd: isEnd)
         case .closed(let stream, let closure):
-            if let call = stream.call { upstreamClosed(of: call, closure, wasSent: stream.isStarted) }
+            if let call = stream.call { handleUpstreamClose(of: call, closure, wasSent: stream.isStarted) }
         }
     }
 
     /// Records progress of a response. For load balancing, a gRPC call counts as answered at its first message or its status. For
     /// metrics, only its status counts.
-    private func recordResponseProgress(to call: HTTP2Call, isEnd: Bool) {
+    private func recordResponseProgress(to call: HTTP2Exchange, isEnd: Bool) {
         guard let outcome = call.response?.outcome else { return }
         call.isResponseComplete = isEnd
-        pool.finishTicket(&call.ticket, outcome == .serverError ? .failed : .succeeded)
+        pool.reportRequestResult(&call.ticket, outcome == .serverError ? .failed : .succeeded)
         if isEnd || !call.isGRPC { recordOutcome(call, outcome) }
     }
 
-    private func upstreamClosed(of call: HTTP2Call, _ closure: HTTP2Endpoint.CloseCause, wasSent: Bool) {
+    private func handleUpstreamClose(
+        of call: HTTP2Exchange, _ closure: HTTP2Connection.CloseCause, wasSent: Bool
+    ) {
         guard let upstream = call.upstream else { return }
         // An unprocessed or cancelled request doesn't count as a failure, because the server may just be recycling its connection.
-        pool.finishTicket(
+        pool.reportRequestResult(
             &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
-        detach(call)
-        if call.isResponseComplete { return caller.stopInput(of: call.stream) }
+        detachFromUpstream(call)
+        if call.isResponseComplete { return caller.stopClientUpload(of: call.stream) }
         // The callee's sidecar reports a lost connection to its program as INTERNAL_ERROR.
         let isUnanswered: Bool = closure == .connectionLost || closure == .reset(.internalError)
         if let request = call.replay, call.moveCount < Self.movesMaximum,
@@ -308,7 +317,9 @@ final class HTTP2Relay: HTTPRelay {
         case .unprocessed where call.response == nil: refuseForRetry(call)
         case .reset(let code): caller.reset(call.stream, code, afterData: true)
         case .notHTTP2:
-            if caller.announcedMaximum == nil { caller.announce(streamsMaximum: Limits.http2StreamsMaximum) }
+            if caller.announcedMaximum == nil {
+                caller.announce(maxConcurrentStreams: Limits.http2StreamsMaximum)
+            }
             fail(call, Self.wrongVersion)
         case .unprocessed, .connectionLost, .finished:
             if call.isGRPC {
@@ -319,45 +330,46 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private func retryRequests(on upstream: Upstream) {
+    private func retryRequests(on upstream: UpstreamConnection) {
         for call in caller.streams.values.compactMap(\.call) where call.upstream === upstream {
             if call.stream.counterpart?.isStarted == false {
-                upstreamClosed(of: call, .unprocessed, wasSent: false)
+                handleUpstreamClose(of: call, .unprocessed, wasSent: false)
             } else if call.isRetryable {
-                upstreamClosed(of: call, .connectionLost, wasSent: true)
+                handleUpstreamClose(of: call, .connectionLost, wasSent: true)
             }
         }
     }
 
     // MARK: Refusals
 
-    func adopt(_ grant: RequestGrant) {
+    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
         inspection?.grant = grant
         guard let inspection else { return }
         for call in caller.streams.values.compactMap(\.call)
         where call.upstream != nil || call.response != nil {
-            if case .refused(let refusal) = grant.decide(call.method, call.target) {
+            if case .refused(let refusal) = grant.authorizeRequest(method: call.method, target: call.target) {
                 refuse(call, refusal, inspection)
             }
         }
     }
 
-    private func refuse(_ call: HTTP2Call, _ refusal: RequestRefusal, _ inspection: InspectionContext) {
+    private func refuse(_ call: HTTP2Exchange, _ refusal: RequestRefusal, _ inspection: HTTPInspectionContext)
+    {
         inspection.report(RequestEvent(refusal, of: call.method, call.target))
         if call.rule != nil { call.rule = RequestDecision.noRule }
         fail(call, .refused(refusal, caller: inspection.grant.caller))
     }
 
     /// Refuses a request that no program has seen, so that the client retries it. The request isn't counted in metrics.
-    private func refuseForRetry(_ call: HTTP2Call) {
+    private func refuseForRetry(_ call: HTTP2Exchange) {
         call.rule = nil
         declined.append(call.stream)
     }
 
     /// Sends mesh's own error response, or terminates the response if it has already started.
-    private func fail(_ call: HTTP2Call, _ response: LocalResponse) {
+    private func fail(_ call: HTTP2Exchange, _ response: ProxyErrorResponse) {
         let stream: HTTP2Stream = call.stream
-        detach(call)
+        detachFromUpstream(call)
         if let failure = response.failure {
             inspection?.report(RequestEvent(failure, of: call.method, call.target))
         }
@@ -386,10 +398,10 @@ final class HTTP2Relay: HTTPRelay {
                     ByteBuffer(string: "mesh: \(response.content.text)\n"), ending: .plain, on: stream)
             }
         }
-        caller.stopInput(of: stream)
+        caller.stopClientUpload(of: stream)
     }
 
-    private func recordOutcome(_ call: HTTP2Call, _ outcome: RequestOutcome) {
+    private func recordOutcome(_ call: HTTP2Exchange, _ outcome: RequestOutcome) {
         if let rule = call.rule.take() {
             inspection?.report(.counted(rule: rule, outcome, latency: call.response?.latency))
         }

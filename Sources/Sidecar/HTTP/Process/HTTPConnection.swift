@@ -8,7 +8,7 @@ protocol HTTPRelay: AnyObject {
     /// are closed.
     func run(at now: MonotonicTime) -> Bool
     /// Applies new authorization rules, including to requests in progress. `run` is called afterwards.
-    func adopt(_ grant: RequestGrant)
+    func applyRequestGrant(_ grant: HTTPRequestPermissions)
     var deadline: MonotonicTime? { get }
     /// The number of bytes from the program that the relay itself is buffering, outside the pipes.
     var heldByteCount: Int { get }
@@ -18,7 +18,7 @@ protocol HTTPRelay: AnyObject {
 final class HTTPConnection {
     let pool: UpstreamPool
     /// The request rules to enforce, or nil for a load-balanced outbound connection.
-    private(set) var inspection: InspectionContext?
+    private(set) var inspection: HTTPInspectionContext?
     private(set) var isOver: Bool = false
     var isScheduled: Bool = false
     private var relay: (any HTTPRelay)?
@@ -27,7 +27,7 @@ final class HTTPConnection {
 
     private static let http2Prefix: [UInt8] = Array("PRI ".utf8)
 
-    init(_ pool: UpstreamPool, inspection: InspectionContext?) {
+    init(_ pool: UpstreamPool, inspection: HTTPInspectionContext?) {
         self.pool = pool
         self.inspection = inspection
         pool.caller.connection = self
@@ -45,19 +45,19 @@ final class HTTPConnection {
         return piped + (relay?.heldByteCount ?? 0)
     }
 
-    func adopt(_ grant: RequestGrant) {
+    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
         inspection?.grant = grant
-        relay?.adopt(grant)
+        relay?.applyRequestGrant(grant)
     }
 
     func run(at now: MonotonicTime) {
         guard !isOver else { return }
         if relay == nil {
-            pool.start()
+            pool.openFirstUpstream()
             relay = selectRelay(at: now)
             if relay != nil { selectionDeadline = nil }
         }
-        guard !(relay?.run(at: now) ?? (inspection != nil || pool.shouldKeepIdleCaller())) else { return }
+        guard !(relay?.run(at: now) ?? (inspection != nil || pool.shouldKeepIdleClient())) else { return }
         (isOver, relay) = (true, nil)
         pool.close()
     }
@@ -65,12 +65,12 @@ final class HTTPConnection {
     private func selectRelay(at now: MonotonicTime) -> (any HTTPRelay)? {
         let start: ByteBufferView = pool.caller.input.readableBytesView
         if start.starts(with: Self.http2Prefix) { return HTTP2Relay(pool, inspection: inspection) }
-        let program: HTTPPipe? = inspection == nil ? nil : pool.upstreams.first?.pipe
+        let program: HTTPProcessStream? = inspection == nil ? nil : pool.upstreams.first?.pipe
         if Self.http2Prefix.starts(with: start), !pool.caller.hasEnded, program?.hasEnded != true {
             if !start.isEmpty { selectionDeadline = selectionDeadline ?? now + .seconds(1) }
             guard let selectionDeadline, selectionDeadline <= now else { return nil }
         }
         guard let inspection, let program else { return HTTP1Balancer(pool) }
-        return HTTP1Inspector(caller: pool.caller, program: program, inspection)
+        return HTTP1ServerRelay(caller: pool.caller, program: program, inspection)
     }
 }

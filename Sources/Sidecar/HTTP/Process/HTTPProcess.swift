@@ -11,9 +11,9 @@ import Transport
 import Workloads
 
 final class HTTPProcess: HTTPChannelDelegate {
-    private let events: SocketEvents
+    private let events: SocketEventDispatcher
     private let idleMemory: IdleMemoryReleaser
-    private var channel: HTTPChannel!
+    private var channel: HTTPProcessChannel!
     private var worker: HTTPWorker!
     private var isTickScheduled: Bool = false
 
@@ -28,15 +28,15 @@ final class HTTPProcess: HTTPChannelDelegate {
         _ = mesh_close_range(UInt32(HTTPProcessInterface.channelDescriptor) + 1, .max)
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
             do throws(SystemError) {
-                let process = try HTTPProcess(SocketEvents(eventLoop: loop))
-                try confine()
+                let process = try HTTPProcess(SocketEventDispatcher(eventLoop: loop))
+                try enterSandbox()
                 // Retain the object until the process exits.
                 _ = Unmanaged.passRetained(process)
-                process.worker.send(.started(version: HTTPReport.version, process: getpid()))
+                process.worker.send(.started(version: HTTPProcessReport.version, process: getpid()))
                 process.idleMemory.recordActivity()
             } catch {
                 var output = ByteBuffer()
-                HTTPFrame.message(HTTPReport.failed("\(error)").encoded).write(to: &output)
+                HTTPProcessFrame.message(HTTPProcessReport.failed("\(error)").encoded).write(to: &output)
                 _ = output.withUnsafeReadableBytes {
                     write(HTTPProcessInterface.channelDescriptor, $0.baseAddress, $0.count)
                 }
@@ -46,26 +46,27 @@ final class HTTPProcess: HTTPChannelDelegate {
         _exit(0)
     }
 
-    private init(_ events: SocketEvents) throws(SystemError) {
+    private init(_ events: SocketEventDispatcher) throws(SystemError) {
         self.events = events
         idleMemory = IdleMemoryReleaser(eventLoop: events.eventLoop)
-        channel = try HTTPChannel(HTTPProcessInterface.channelDescriptor, events: events, delegate: self)
+        channel = try HTTPProcessChannel(
+            HTTPProcessInterface.channelDescriptor, events: events, delegate: self)
         worker = HTTPWorker(channel, at: .current())
     }
 
-    private static func confine() throws(SystemError) {
+    private static func enterSandbox() throws(SystemError) {
         var listener: Int32 = -1
         var step: UnsafePointer<CChar>?
         guard mesh_sandbox(64, nil, &listener, &step) == 0 else {
             throw SystemError("cannot \(step.map { String(cString: $0) } ?? "enter the sandbox")")
         }
-        if let failure = Confinement.enterAsHTTP().first { throw failure }
+        if let failure = Confinement.applyHTTPProcessSandbox().first { throw failure }
     }
 
-    func receive(_ frame: HTTPFrame) throws { try worker.receive(frame) }
+    func receive(_ frame: HTTPProcessFrame) throws { try worker.receive(frame) }
 
     func receiveComplete() {
-        worker.run(at: .current())
+        worker.runScheduledConnections(at: .current())
         scheduleTick()
     }
 
@@ -76,7 +77,7 @@ final class HTTPProcess: HTTPChannelDelegate {
         isTickScheduled = true
         events.schedule(after: .milliseconds(250)) { [self] in
             isTickScheduled = false
-            channel.trim()
+            channel.releaseUnusedBuffers()
             idleMemory.recordActivity()
             if worker.tick(at: .current()) { scheduleTick() }
         }
@@ -86,7 +87,7 @@ final class HTTPProcess: HTTPChannelDelegate {
 extension Confinement {
     package static let httpCalls: [SystemCall] = SystemCalls.bareRuntime + SystemCalls.http
 
-    package static func enterAsHTTP() -> [SystemError] {
+    package static func applyHTTPProcessSandbox() -> [SystemError] {
         confineProcess(keepingCapabilities: 0, allowing: httpCalls)
     }
 }

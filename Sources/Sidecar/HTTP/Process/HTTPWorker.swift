@@ -5,7 +5,7 @@ import SidecarProtocol
 
 /// The state machine of the HTTP process: handles the sidecar's frames, runs the connections, and sends reports. It performs no I/O.
 final class HTTPWorker {
-    private struct Series: Hashable {
+    private struct MetricSeriesKey: Hashable {
         let grant: Int
         let rule: String
     }
@@ -14,9 +14,9 @@ final class HTTPWorker {
     private(set) var now: MonotonicTime
     /// The number of retries not yet reported to the sidecar.
     var retries: UInt64 = 0
-    private var grants: [Int: RequestGrant] = [:]
-    private var routes: [Int: BalancedRoute] = [:]
-    private var pipes: [HTTPStreamKey: HTTPPipe] = [:]
+    private var grants: [Int: HTTPRequestPermissions] = [:]
+    private var routes: [Int: SharedRequestBalancer] = [:]
+    private var pipes: [HTTPStreamKey: HTTPProcessStream] = [:]
     private var lastStream: UInt32 = 0
     private var connections: [ObjectIdentifier: HTTPConnection] = [:]
     private var scheduled: [HTTPConnection] = []
@@ -25,7 +25,7 @@ final class HTTPWorker {
     /// The pending `sync` requests. Each value is whether the request asks for the backlog.
     private var syncs: [Bool] = []
     /// The request counts not yet reported to the sidecar.
-    private var counts: [Series: RequestCounts] = [:]
+    private var counts: [MetricSeriesKey: RequestCounts] = [:]
     /// The number of refusals since `refusalsSince`, keyed by grant number, for rate limiting.
     private var refusals: [Int: Int] = [:]
     private var refusalsSince: MonotonicTime
@@ -38,36 +38,36 @@ final class HTTPWorker {
 
     var isEmpty: Bool { connections.isEmpty && pipes.isEmpty }
 
-    func send(_ report: HTTPReport) { channel.send(.message(report.encoded)) }
+    func send(_ report: HTTPProcessReport) { channel.send(.message(report.encoded)) }
 
     // MARK: Receiving from the sidecar
 
-    func receive(_ frame: HTTPFrame) throws {
+    func receive(_ frame: HTTPProcessFrame) throws {
         switch frame {
-        case .message(let bytes): try perform(HTTPCommand(bytes))
+        case .message(let bytes): try perform(HTTPProcessCommand(bytes))
         case .data(let id, _), .credit(let id, _), .end(let id), .reset(let id, _):
             pipes[HTTPStreamKey(id)]?.receive(frame)
         }
     }
 
-    private func perform(_ command: HTTPCommand) throws(HTTPFrame.MalformedFrameError) {
+    private func perform(_ command: HTTPProcessCommand) throws(HTTPProcessFrame.MalformedFrameError) {
         switch command {
         case .grant(let number, let grant):
             guard grants.updateValue(grant, forKey: number) != nil else { return }
             for connection in connections.values where connection.inspection?.origin.grant == number {
-                connection.adopt(grant)
+                connection.applyRequestGrant(grant)
                 schedule(connection)
             }
         case .inspect(let origin, let caller, let program):
-            guard let grant = grants[origin.grant] else { throw HTTPFrame.MalformedFrameError() }
+            guard let grant = grants[origin.grant] else { throw HTTPProcessFrame.MalformedFrameError() }
             let pool = UpstreamPool(for: makePipe(caller), program: makePipe(program), worker: self)
             add(
                 HTTPConnection(
-                    pool, inspection: InspectionContext(origin: origin, grant: grant, worker: self)))
+                    pool, inspection: HTTPInspectionContext(origin: origin, grant: grant, worker: self)))
         case .route(let number, nil): routes[number] = nil
         case .route(let number, let route?):
             guard let known = routes[number] else {
-                routes[number] = BalancedRoute(route)
+                routes[number] = SharedRequestBalancer(route)
                 return
             }
             known.balancer.updateRoute(route)
@@ -75,7 +75,7 @@ final class HTTPWorker {
                 schedule(connection)
             }
         case .balance(let stream, let number):
-            guard let route = routes[number] else { throw HTTPFrame.MalformedFrameError() }
+            guard let route = routes[number] else { throw HTTPProcessFrame.MalformedFrameError() }
             add(
                 HTTPConnection(
                     UpstreamPool(for: makePipe(stream), route: route, worker: self), inspection: nil))
@@ -100,7 +100,7 @@ final class HTTPWorker {
     }
 
     /// Runs the connections that the last frames have affected.
-    func run(at now: MonotonicTime) {
+    func runScheduledConnections(at now: MonotonicTime) {
         self.now = now
         var index: Int = 0
         while index < scheduled.count {
@@ -116,7 +116,7 @@ final class HTTPWorker {
         }
         scheduled.removeAll(keepingCapacity: scheduled.capacity <= 256)
         while !syncs.isEmpty {
-            sendCounts()
+            reportCounters()
             send(.synced(backlog: syncs.removeFirst() ? UInt32(clamping: backlog) : 0))
         }
     }
@@ -126,9 +126,9 @@ final class HTTPWorker {
         for connection in timed.values where connection.deadline.map({ $0 <= now }) == true {
             schedule(connection)
         }
-        run(at: now)
+        runScheduledConnections(at: now)
         timed = timed.filter { !$0.value.isOver && $0.value.deadline != nil }
-        sendCounts()
+        reportCounters()
         return !timed.isEmpty
     }
 
@@ -140,28 +140,28 @@ final class HTTPWorker {
 
     // MARK: Pipes
 
-    private func makePipe(_ id: UInt32) -> HTTPPipe {
-        let pipe = HTTPPipe(id, worker: self)
+    private func makePipe(_ id: UInt32) -> HTTPProcessStream {
+        let pipe = HTTPProcessStream(id, worker: self)
         pipes[HTTPStreamKey(id)] = pipe
         return pipe
     }
 
-    func openUpstream(for caller: HTTPPipe, preferred: LinkID?) -> HTTPPipe {
+    func openUpstream(for caller: HTTPProcessStream, preferred: LinkID?) -> HTTPProcessStream {
         repeat { lastStream &+= 2 } while pipes[HTTPStreamKey(lastStream)] != nil
-        let pipe: HTTPPipe = makePipe(lastStream)
+        let pipe: HTTPProcessStream = makePipe(lastStream)
         (pipe.connection, pipe.link) = (caller.connection, preferred)
         send(.open(pipe.id, connection: caller.id, preferred: preferred))
         return pipe
     }
 
-    func remove(_ pipe: HTTPPipe) { pipes[HTTPStreamKey(pipe.id)] = nil }
+    func remove(_ pipe: HTTPProcessStream) { pipes[HTTPStreamKey(pipe.id)] = nil }
 
     // MARK: Reports
 
-    func handle(_ event: RequestEvent, from origin: HTTPOrigin) {
+    func handle(_ event: RequestEvent, from origin: HTTPConnectionOrigin) {
         switch event {
         case .counted(let rule, let outcome, let latency):
-            counts[Series(grant: origin.grant, rule: rule), default: RequestCounts()].add(
+            counts[MetricSeriesKey(grant: origin.grant, rule: rule), default: RequestCounts()].add(
                 outcome, latency: latency)
         case .refused(let request, let refusal, let isEnforced):
             if refusals.isEmpty || now - refusalsSince >= Limits.requestRecordsPeriod {
@@ -173,7 +173,7 @@ final class HTTPWorker {
         }
     }
 
-    private func sendCounts() {
+    private func reportCounters() {
         for (series, counts) in counts { send(.counted(grant: series.grant, rule: series.rule, counts)) }
         for (number, route) in routes {
             for summary in route.balancer.takeSummaries(at: now) { send(.summary(summary, route: number)) }

@@ -11,23 +11,23 @@ import Primitives
 import SidecarProtocol
 
 /// The balancer that all connections to one port of a callee share.
-final class BalancedRoute {
+final class SharedRequestBalancer {
     var balancer: RequestBalancer
     fileprivate var connectionCount: Int = 0
     /// The total number of HTTP/1 upstreams beyond the first of each connection.
     fileprivate var spareCount: Int = 0
 
-    init(_ route: RequestRoute) { balancer = RequestBalancer(route) }
+    init(_ route: RequestRoutingTable) { balancer = RequestBalancer(route) }
 
     fileprivate var sparesMaximum: Int {
         connectionCount < balancer.openInstanceCount ? balancer.openInstanceCount - 1 : 0
     }
 }
 
-final class Upstream {
-    let pipe: HTTPPipe
+final class UpstreamConnection {
+    let pipe: HTTPProcessStream
     /// The HTTP/2 connection state, or nil for HTTP/1.
-    var endpoint: HTTP2Endpoint?
+    var endpoint: HTTP2Connection?
     /// Whether an HTTP/1 request is in progress.
     var isInUse: Bool = false
     fileprivate var requestCount: Int = 0
@@ -35,7 +35,7 @@ final class Upstream {
     fileprivate var countedLink: LinkID?
     fileprivate var usedAt = MonotonicTime(nanoseconds: 0)
 
-    fileprivate init(_ pipe: HTTPPipe) { self.pipe = pipe }
+    fileprivate init(_ pipe: HTTPProcessStream) { self.pipe = pipe }
 
     fileprivate var isIdle: Bool { endpoint?.isIdle ?? !isInUse }
 
@@ -47,10 +47,10 @@ final class Upstream {
 }
 
 final class UpstreamPool {
-    let caller: HTTPPipe
+    let caller: HTTPProcessStream
     /// The load balancer for the callee's port, or nil in the server's sidecar.
-    let route: BalancedRoute?
-    private(set) var upstreams: [Upstream] = [] { didSet { countSpares() } }
+    let route: SharedRequestBalancer?
+    private(set) var upstreams: [UpstreamConnection] = [] { didSet { updateSpareCount() } }
     /// Whether the connection uses HTTP/2, and so keeps an upstream to each instance.
     var isMultiplexed: Bool = false
     /// When to close the client's connection because it has no upstream left; nil while it has one.
@@ -58,7 +58,7 @@ final class UpstreamPool {
 
     private unowned let worker: HTTPWorker
     /// The upstream of the previous request, or the one that waits for the first request.
-    private var latest: Upstream?
+    private var latest: UpstreamConnection?
     private var wasLastReset: Bool = false
     private var spareCount: Int = 0
 
@@ -70,52 +70,55 @@ final class UpstreamPool {
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
     private static let replacedTimeout: MonotonicTime.Duration = .seconds(60)
 
-    init(for caller: HTTPPipe, route: BalancedRoute? = nil, program: HTTPPipe? = nil, worker: HTTPWorker) {
+    init(
+        for caller: HTTPProcessStream, route: SharedRequestBalancer? = nil, program: HTTPProcessStream? = nil,
+        worker: HTTPWorker
+    ) {
         self.caller = caller
         self.route = route
         self.worker = worker
-        latest = program.map(Upstream.init)
+        latest = program.map(UpstreamConnection.init)
         upstreams = latest.map { [$0] } ?? []
         route?.connectionCount += 1
     }
 
-    private func countSpares() {
+    private func updateSpareCount() {
         let count: Int = isMultiplexed ? 0 : max(0, upstreams.count - 1)
         route?.spareCount += count - spareCount
         spareCount = count
     }
 
-    private func attribute(_ upstream: Upstream, at link: LinkID?) {
+    private func updateBalancerCount(for upstream: UpstreamConnection, on link: LinkID?) {
         guard upstream.countedLink != link else { return }
         route?.balancer.moveConnection(from: upstream.countedLink, to: link)
         upstream.countedLink = link
     }
 
     /// Opens an upstream before the first request, so that the program's refusals and timeouts apply as they would without balancing.
-    func start() { if latest == nil { _ = openNewUpstream() } }
+    func openFirstUpstream() { if latest == nil { _ = openNewUpstream() } }
 
-    func hasAlternative(to upstream: Upstream) -> Bool {
+    func hasAlternative(to upstream: UpstreamConnection) -> Bool {
         upstream.pipe.isOpened && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) == true
     }
 
     /// Opens a new upstream to an instance chosen by the balancer.
     ///
     /// - Parameter failed: an upstream whose instance never responded, which counts as a failed request.
-    func openNewUpstream(insteadOf failed: Upstream? = nil) -> Upstream {
+    func openNewUpstream(insteadOf failed: UpstreamConnection? = nil) -> UpstreamConnection {
         var ticket: RequestBalancer.PendingRequest? = route?.balancer.startRequest(
             on: failed?.pipe.link, at: worker.now)
-        finishTicket(&ticket, .failed)
-        let link: LinkID? = route?.balancer.choose(
+        reportRequestResult(&ticket, .failed)
+        let link: LinkID? = route?.balancer.chooseInstance(
             for: .newConnection, avoiding: failed?.pipe.link, at: worker.now)
-        let upstream: Upstream = open(preferring: link)
+        let upstream: UpstreamConnection = open(preferring: link)
         latest = upstream
         return upstream
     }
 
-    private func open(preferring link: LinkID?) -> Upstream {
-        let upstream = Upstream(worker.openUpstream(for: caller, preferred: link))
+    private func open(preferring link: LinkID?) -> UpstreamConnection {
+        let upstream = UpstreamConnection(worker.openUpstream(for: caller, preferred: link))
         upstreams.append(upstream)
-        attribute(upstream, at: link)
+        updateBalancerCount(for: upstream, on: link)
         deadline = nil
         return upstream
     }
@@ -123,14 +126,14 @@ final class UpstreamPool {
     // MARK: Requests
 
     /// Returns the upstream for the next request, or nil if the connection to the program accepts no more requests.
-    func choose(insteadOf failed: Upstream? = nil) -> (
-        upstream: Upstream, ticket: RequestBalancer.PendingRequest?
+    func chooseUpstream(insteadOf failed: UpstreamConnection? = nil) -> (
+        upstream: UpstreamConnection, ticket: RequestBalancer.PendingRequest?
     )? {
         guard let route else { return upstreams.first(where: \.acceptsRequests).map { ($0, nil) } }
         let now: MonotonicTime = worker.now
-        var (link, found): (LinkID?, Upstream?)
+        var (link, found): (LinkID?, UpstreamConnection?)
         if let latest, latest.requestCount == 0, isUsable(latest),
-            route.balancer.state(of: latest.pipe.link) == .open
+            route.balancer.instanceState(of: latest.pipe.link) == .open
         {
             found = latest
         } else {
@@ -142,14 +145,14 @@ final class UpstreamPool {
                 : .requestNear(
                     upstreams.compactMap { isUsable($0) ? $0.pipe.link : nil },
                     connections: route.connectionCount)
-            link = route.balancer.choose(for: need, avoiding: failed?.pipe.link, at: now)
+            link = route.balancer.chooseInstance(for: need, avoiding: failed?.pipe.link, at: now)
             found = upstreams.last { (link == nil || $0.pipe.link == link) && isUsable($0) }
             if found == nil, !mayAdd, let oldest = upstreams.min(by: { $0.usedAt < $1.usedAt }) {
                 remove(oldest)
             }
         }
-        let upstream: Upstream = found ?? open(preferring: link)
-        attribute(upstream, at: upstream.pipe.link)
+        let upstream: UpstreamConnection = found ?? open(preferring: link)
+        updateBalancerCount(for: upstream, on: upstream.pipe.link)
         upstream.requestCount += 1
         upstream.usedAt = now
         latest = upstream
@@ -157,38 +160,41 @@ final class UpstreamPool {
     }
 
     /// The most recently used upstream, or else the newest one.
-    var current: Upstream? { upstreams.first { $0 === latest } ?? upstreams.last }
+    var current: UpstreamConnection? { upstreams.first { $0 === latest } ?? upstreams.last }
 
-    func finishTicket(_ ticket: inout RequestBalancer.PendingRequest?, _ result: RequestBalancer.Result) {
+    func reportRequestResult(
+        _ ticket: inout RequestBalancer.PendingRequest?, _ result: RequestBalancer.BalancedRequestOutcome
+    ) {
         if let ticket = ticket.take() { route?.balancer.finishRequest(ticket, result, at: worker.now) }
     }
 
     /// Reports to the sidecar that a request timed out in the queue. `request` is formatted as in flow records.
-    func reportExpiry(of request: String, _ reason: String) {
+    func reportQueueTimeout(of request: String, _ reason: String) {
         worker.send(.expired(connection: route == nil ? nil : caller.id, request: request, reason: reason))
     }
 
     func countRetry() { worker.retries += 1 }
 
     /// Whether a request that got no answer on this upstream has a better chance on another.
-    func isWorthRetrying(after upstream: Upstream) -> Bool {
+    func isWorthRetrying(after upstream: UpstreamConnection) -> Bool {
         guard let balancer = route?.balancer, upstream.pipe.isOpened, !caller.hasEnded else { return false }
         return upstream.requestCount > 1 || balancer.hasOpenInstance(besides: upstream.pipe.link)
             || isInstanceRemoved(upstream)
     }
 
     /// Returns whether the upstream's host has stopped responding while another instance is available.
-    func shouldFailOver(_ upstream: Upstream) -> Bool {
-        guard let route, upstream.pipe.isOpened, route.balancer.state(of: upstream.pipe.link) == .unresponsive
+    func shouldFailOver(_ upstream: UpstreamConnection) -> Bool {
+        guard let route, upstream.pipe.isOpened,
+            route.balancer.instanceState(of: upstream.pipe.link) == .unresponsive
         else { return false }
         return route.balancer.hasOpenInstance(besides: nil) && !caller.hasEnded
     }
 
-    private func isInstanceRemoved(_ upstream: Upstream) -> Bool {
-        upstream.pipe.isOpened && route?.balancer.state(of: upstream.pipe.link) == nil
+    private func isInstanceRemoved(_ upstream: UpstreamConnection) -> Bool {
+        upstream.pipe.isOpened && route?.balancer.instanceState(of: upstream.pipe.link) == nil
     }
 
-    private func isUsable(_ upstream: Upstream) -> Bool {
+    private func isUsable(_ upstream: UpstreamConnection) -> Bool {
         upstream.pipe.connection != nil && upstream.acceptsRequests && !isInstanceRemoved(upstream)
     }
 
@@ -197,7 +203,7 @@ final class UpstreamPool {
     /// Closes idle upstreams that will get no more requests. An instance that is being replaced waits for them to close.
     func closeUnused() {
         for upstream in upstreams where upstream.isIdle {
-            if !isUsable(upstream) || isSurplus(upstream)
+            if !isUsable(upstream) || isUnneededSpare(upstream)
                 || upstreams.last(where: { $0.pipe.link == upstream.pipe.link }) !== upstream
             {
                 remove(upstream)
@@ -205,7 +211,7 @@ final class UpstreamPool {
         }
     }
 
-    private func isSurplus(_ upstream: Upstream) -> Bool {
+    private func isUnneededSpare(_ upstream: UpstreamConnection) -> Bool {
         guard spareCount > 0, upstream !== latest, let route else { return false }
         return worker.now - upstream.usedAt >= Self.staleAge || route.spareCount > route.sparesMaximum
     }
@@ -215,8 +221,8 @@ final class UpstreamPool {
         spareCount == 0 ? nil : upstreams.compactMap { $0 === latest ? nil : $0.usedAt + Self.staleAge }.min()
     }
 
-    func remove(_ upstream: Upstream) {
-        attribute(upstream, at: nil)
+    func remove(_ upstream: UpstreamConnection) {
+        updateBalancerCount(for: upstream, on: nil)
         upstreams.removeAll { $0 === upstream }
         wasLastReset = upstream.pipe.isReset
         upstream.endpoint.take()?.close()
@@ -235,7 +241,7 @@ final class UpstreamPool {
 
     /// Returns whether an idle client connection should stay open. If not, and the last upstream was reset, resets the client's
     /// connection too.
-    func shouldKeepIdleCaller() -> Bool {
+    func shouldKeepIdleClient() -> Bool {
         closeUnused()
         if isExpired, wasLastReset { caller.reset() }
         return !isExpired

@@ -16,7 +16,7 @@ import Transport
         latencies.add(.policy, .seconds(9))
         latencies.add(.lock, .milliseconds(0))
         latencies.add(.finished, .seconds(1))
-        var text = MetricsText()
+        var text = PrometheusTextWriter()
         latencies.write(to: &text)
         let name = "mesh_authz_cut_latency_seconds"
         for line in [
@@ -32,16 +32,16 @@ import Transport
     @Test("a policy change counts every flow that it cut, and lists them up to a limit")
     func change() throws {
         let head = try #require(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32)))
-        var change = PolicyChange(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))
+        var change = PolicyChangeReport(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))
         for number in 0...Limits.policyChangeFlowsMaximum {
             let flow = FlowID([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 16))
-            change.add(flow, after: .milliseconds(UInt64(number)))
+            change.addClosedFlow(flow, after: .milliseconds(UInt64(number)))
         }
         #expect(change.flowCount == Limits.policyChangeFlowsMaximum + 1)
         #expect(change.flows.count == Limits.policyChangeFlowsMaximum)
         for (seconds, isCaused) in [(2, false), (3, true), (5, true), (7, true), (8, false)] {
             let time = MonotonicTime(nanoseconds: UInt64(seconds) * 1_000_000_000)
-            #expect(change.isCauseOfClose(endAt: time) == isCaused, "\(seconds) s")
+            #expect(change.isCauseOfClose(at: time) == isCaused, "\(seconds) s")
         }
         #expect(change.duration == .milliseconds(UInt64(Limits.policyChangeFlowsMaximum)))
     }

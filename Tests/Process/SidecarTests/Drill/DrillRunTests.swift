@@ -12,12 +12,12 @@ struct DrillRunTests {
     func cuts() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let result: Result<CutDrill, DrillRun.DrillFailure> = try await loop.flatSubmit {
-            let promise = loop.makePromise(of: Result<CutDrill, DrillRun.DrillFailure>.self)
+        let result: Result<FlowCutDrill, CutLatencyDrill.DrillFailure> = try await loop.flatSubmit {
+            let promise = loop.makePromise(of: Result<FlowCutDrill, CutLatencyDrill.DrillFailure>.self)
             do {
-                var run: DrillRun?
-                let events = try SocketEvents(eventLoop: loop)
-                run = try DrillRun(samples: 20, on: events) { outcome in
+                var run: CutLatencyDrill?
+                let events = try SocketEventDispatcher(eventLoop: loop)
+                run = try CutLatencyDrill(samples: 20, on: events) { outcome in
                     events.stopDispatching()
                     promise.succeed(outcome)
                     run = nil

@@ -12,14 +12,16 @@ struct PeerListenerTests {
         "an endpoint is an address and a port",
         arguments: [("127.0.0.1:7000", "127.0.0.1:7000"), ("[::1]:80", "[::1]:80")])
     func parsing(_ text: String, _ endpoint: String) throws {
-        #expect(try PeerListener.parse(text, of: "listen").description == endpoint)
+        #expect(try PeerListener.parseEndpoint(text, configKey: "listen").description == endpoint)
     }
 
     @Test(
         "an invalid endpoint is refused with its config key and text",
         arguments: ["", "80", "127.0.0.1", "127.0.0.1:", "127.0.0.1:70000", "host:80", ":80"])
     func refusal(_ text: String) {
-        let failure = #expect(throws: SystemError.self) { try PeerListener.parse(text, of: "listen") }
+        let failure = #expect(throws: SystemError.self) {
+            try PeerListener.parseEndpoint(text, configKey: "listen")
+        }
         #expect(failure?.description.contains("listen: \"\(text)\"") == true)
     }
 }

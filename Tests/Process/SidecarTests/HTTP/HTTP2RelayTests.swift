@@ -23,7 +23,7 @@ private final class Peer {
 
     init(_ harness: WorkerHarness, _ id: UInt32, limit: Int? = nil) {
         (self.harness, self.id, codec) = (harness, id, HTTP2Codec(id == 1 ? .client : .server))
-        if let limit { codec.announce(streamsMaximum: limit, isFirst: true) }
+        if let limit { codec.announce(maxConcurrentStreams: limit, isInitialSettings: true) }
         exchange()
     }
 
@@ -135,7 +135,7 @@ struct HTTP2RelayTests {
         #expect(client.limits == [])
         let server = Peer(harness, upstream, limit: 250)
         client.exchange()
-        server.codec.announce(streamsMaximum: 7, isFirst: false)
+        server.codec.announce(maxConcurrentStreams: 7, isInitialSettings: false)
         server.exchange()
         client.exchange()
         #expect(client.limits == [250, 7] && harness.finish())
@@ -194,7 +194,7 @@ struct HTTP2RelayTests {
         let harness = upstream == 2 ? WorkerHarness(instances: [1]) : WorkerHarness(rules: ["POST /*"])
         let (client, server) = (Peer(harness, 1), Peer(harness, upstream))
         func ping(_ number: UInt64) {
-            client.codec.sendPing(HTTP2PingData(withInteger: number), isAnswer: false)
+            client.codec.sendPing(HTTP2PingData(withInteger: number), isAck: false)
             client.exchange()
             server.exchange()
         }
@@ -208,7 +208,7 @@ struct HTTP2RelayTests {
         harness.wait(seconds: 1)
         ping(2)
         #expect(client.pings.count == 1 && server.pings.count == 1)
-        server.codec.sendPing(server.pings[0], isAnswer: true)
+        server.codec.sendPing(server.pings[0], isAck: true)
         server.exchange()
         client.exchange()
         #expect(client.pings.map(\.integer) == [1, 2])

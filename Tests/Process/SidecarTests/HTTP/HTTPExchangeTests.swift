@@ -13,7 +13,7 @@ extension HTTPExchange {
 
     fileprivate convenience init() {
         self.init(
-            RequestGrant(
+            HTTPRequestPermissions(
                 caller: "a/b", rules: try! RequestRule.parseList(["GET /ok/*", "POST /ok/*", "HEAD /ok/*"])))
     }
 
@@ -71,7 +71,7 @@ struct HTTPExchangeTests {
         "every method in capital letters passes the parser",
         arguments: RequestMethod.common.union(["LIST", "X_1"]))
     func methods(_ method: String) {
-        let exchange = HTTPExchange(RequestGrant(caller: "a/b", rules: nil))
+        let exchange = HTTPExchange(HTTPRequestPermissions(caller: "a/b", rules: nil))
         exchange.ask("\(method) /../é HTTP/1.1||")
         #expect(exchange.forwarded == "\(method) /../é HTTP/1.1|Mesh-Caller: a/b||")
     }
@@ -135,7 +135,7 @@ struct HTTPExchangeTests {
         "the client learns that mesh closes the connection after a body that the program may ignore",
         arguments: ["GET", "FOO"])
     func announcedClose(_ method: String) {
-        let exchange = HTTPExchange(RequestGrant(caller: "a/b", rules: nil))
+        let exchange = HTTPExchange(HTTPRequestPermissions(caller: "a/b", rules: nil))
         exchange.ask("\(method) / HTTP/1.1|Content-Length: 1||x")
         exchange.answer(Self.ok, step: 3)
         #expect(
@@ -187,11 +187,11 @@ struct HTTPExchangeTests {
     func timeout() {
         let exchange = HTTPExchange()
         exchange.ask("|")
-        exchange.expireHead(at: HTTPExchange.start + .seconds(600))
+        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(600))
         exchange.ask("GET /")
-        exchange.expireHead(at: HTTPExchange.start + .seconds(59))
+        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(59))
         #expect(!exchange.isClosed)
-        exchange.expireHead(at: HTTPExchange.start + .seconds(60))
+        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(60))
         #expect(exchange.statuses == ["408"])
     }
 
@@ -230,9 +230,10 @@ struct HTTPExchangeTests {
         let exchange = HTTPExchange()
         exchange.ask(Self.get)
         exchange.answer(response)
-        exchange.updateGrant(RequestGrant(caller: "a/b", rules: try RequestRule.parseList(["* /ok/1"])))
+        exchange.applyRequestGrant(
+            HTTPRequestPermissions(caller: "a/b", rules: try RequestRule.parseList(["* /ok/1"])))
         #expect(!exchange.isClosed)
-        exchange.updateGrant(RequestGrant(caller: "a/b", rules: []))
+        exchange.applyRequestGrant(HTTPRequestPermissions(caller: "a/b", rules: []))
         #expect(
             exchange.programEnding == .reset
                 && exchange.events.contains(.refused(request: "GET /ok/1", .noRule)))

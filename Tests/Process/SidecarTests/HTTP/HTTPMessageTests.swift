@@ -11,13 +11,14 @@ import Workloads
 
 @Suite("Messages of the HTTP process")
 struct HTTPMessageTests {
-    private static let origin = HTTPOrigin(id: .published(3), grant: 1, source: Endpoint(.loopbackV6, 0))
+    private static let origin = HTTPConnectionOrigin(
+        id: .published(3), grant: 1, source: Endpoint(.loopbackV6, 0))
     private static var counts: RequestCounts {
         var counts = RequestCounts()
         counts.add(.success, latency: .milliseconds(1))
         return counts
     }
-    private static let reports: [HTTPReport] = [
+    private static let reports: [HTTPProcessReport] = [
         .started(version: 1, process: 7), .failed("why"), .counted(grant: 1, rule: "any", counts),
         .refused(origin, request: "GET /", .noRule, isEnforced: true),
         .refused(origin, request: "GET /", .policy("p"), isEnforced: false),
@@ -30,23 +31,23 @@ struct HTTPMessageTests {
     func roundTrips() throws {
         let rule = try RequestRestriction.Rule(name: "p", requests: RequestRule.parseList(["* /a"]))
         let grants = [nil, [], try RequestRule.parseList(["GET /*"])].map {
-            HTTPCommand.grant(
+            HTTPProcessCommand.grant(
                 1,
-                RequestGrant(
+                HTTPRequestPermissions(
                     caller: "a/b", rules: $0,
                     restrictions: [.init(isEnforced: false, denied: [rule], allowed: rule)]))
         }
         for command in grants + [
             .inspect(Self.origin, caller: 1, program: 3), .route(1, nil), .sync(measuresBacklog: true),
         ] {
-            #expect(try HTTPCommand(command.encoded) == command)
+            #expect(try HTTPProcessCommand(command.encoded) == command)
         }
-        for report in Self.reports { #expect(try HTTPReport(report.encoded) == report) }
+        for report in Self.reports { #expect(try HTTPProcessReport(report.encoded) == report) }
     }
 
     @Test("the number of series is limited, and no request is lost beyond the limit")
     func series() {
-        var (metrics, text) = (RequestMetrics(), MetricsText())
+        var (metrics, text) = (RequestMetrics(), PrometheusTextWriter())
         for peer in 0..<Limits.metricSeriesMaximum + 5 {
             metrics.add(Self.counts, peer: "a/\(peer)", port: 80, rule: "any")
         }
@@ -61,22 +62,22 @@ struct HTTPMessageTests {
         let property: Mutations.Property = (
             "reports",
             { bytes in
-                let frame: HTTPFrame? = bytes.withUnsafeBytes {
+                let frame: HTTPProcessFrame? = bytes.withUnsafeBytes {
                     var input = $0
-                    return try? HTTPFrame.read(from: &input)
+                    return try? HTTPProcessFrame.read(from: &input)
                 }
-                guard case .message(let message)? = frame, let report = try? HTTPReport(message)
+                guard case .message(let message)? = frame, let report = try? HTTPProcessReport(message)
                 else { return }
-                precondition((try? HTTPReport(report.encoded)) == report)
+                precondition((try? HTTPProcessReport(report.encoded)) == report)
                 guard case .counted(_, let rule, let counts) = report else { return }
-                var (metrics, text) = (RequestMetrics(), MetricsText())
+                var (metrics, text) = (RequestMetrics(), PrometheusTextWriter())
                 metrics.add(counts, peer: "a/b", port: 80, rule: rule)
                 metrics.write(to: &text)
             }
         )
         let seeds = Self.reports.map { report in
             var output = ByteBuffer()
-            HTTPFrame.message(report.encoded).write(to: &output)
+            HTTPProcessFrame.message(report.encoded).write(to: &output)
             return Array(buffer: output)
         }
         try Mutations.check(

@@ -12,10 +12,10 @@ final class WorkerHarness: HTTPFrameSink {
     var output: [UInt32: [UInt8]] = [:]
     private(set) var ended: Set<UInt32> = []
     private(set) var resets: Set<UInt32> = []
-    private(set) var reports: [HTTPReport] = []
+    private(set) var reports: [HTTPProcessReport] = []
     /// The preferred instance of each upstream, or 0.
     private(set) var instances: [UInt32: UInt64] = [:]
-    private var replies: [HTTPFrame] = []
+    private var replies: [HTTPProcessFrame] = []
     private var now = MonotonicTime(nanoseconds: 1)
 
     init(instances: [UInt64]) {
@@ -27,10 +27,11 @@ final class WorkerHarness: HTTPFrameSink {
         grant(rules)
         command(
             .inspect(
-                HTTPOrigin(id: .flow(1), grant: 0, source: Endpoint(.loopbackV6, 1)), caller: 1, program: 3))
+                HTTPConnectionOrigin(id: .flow(1), grant: 0, source: Endpoint(.loopbackV6, 1)), caller: 1,
+                program: 3))
     }
 
-    func send(_ frame: HTTPFrame) {
+    func send(_ frame: HTTPProcessFrame) {
         switch frame {
         case .data(let id, let bytes):
             output[id, default: []] += bytes
@@ -39,32 +40,33 @@ final class WorkerHarness: HTTPFrameSink {
         case .reset(let id, _): resets.insert(id)
         case .credit: break
         case .message(let bytes):
-            reports.append(try! HTTPReport(bytes))
+            reports.append(try! HTTPProcessReport(bytes))
             guard case .open(let id, _, let link)? = reports.last else { return }
             instances[id] = link?.number ?? 0
-            if let link { replies.append(.message(HTTPCommand.opened(id, link).encoded)) }
+            if let link { replies.append(.message(HTTPProcessCommand.opened(id, link).encoded)) }
         }
     }
 
-    func deliver(_ frame: HTTPFrame) {
+    func deliver(_ frame: HTTPProcessFrame) {
         replies.append(frame)
         while !replies.isEmpty {
             try! worker.receive(replies.removeFirst())
-            worker.run(at: now)
+            worker.runScheduledConnections(at: now)
         }
     }
 
-    func command(_ command: HTTPCommand) { deliver(.message(command.encoded)) }
+    func command(_ command: HTTPProcessCommand) { deliver(.message(command.encoded)) }
 
     func grant(_ rules: [String]) {
-        command(.grant(0, RequestGrant(caller: "a/b", rules: try! RequestRule.parseList(rules))))
+        command(.grant(0, HTTPRequestPermissions(caller: "a/b", rules: try! RequestRule.parseList(rules))))
     }
 
     func route(_ open: [UInt64], unresponsive: [UInt64] = []) {
         let instances = (open + unresponsive).map {
-            RequestRoute.Instance(link: LinkID(number: $0), state: open.contains($0) ? .open : .unresponsive)
+            RequestRoutingTable.Instance(
+                link: LinkID(number: $0), state: open.contains($0) ? .open : .unresponsive)
         }
-        command(.route(1, RequestRoute(instances: instances)))
+        command(.route(1, RequestRoutingTable(instances: instances)))
     }
 
     func write(_ bytes: some Sequence<UInt8>, on id: UInt32) {
@@ -89,6 +91,6 @@ final class WorkerHarness: HTTPFrameSink {
     }
 
     private final class Discard: HTTPFrameSink {
-        func send(_ frame: HTTPFrame) {}
+        func send(_ frame: HTTPProcessFrame) {}
     }
 }

@@ -31,7 +31,7 @@ struct PeerAcceptorTests {
         try #require(Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
         try #require(listen(listener, 64) == 0)
         port = try #require(Socket.localEndpoint(of: listener)).port
-        var capacity = HandshakeCapacity()
+        var capacity = HandshakeLimits()
         capacity.silent = 2
         capacity.handshaking = 3
         acceptor = PeerAcceptor([listener], capacity: capacity) { [admitted] socket in
@@ -39,10 +39,10 @@ struct PeerAcceptorTests {
         }
     }
 
-    private var keys: FirstFlightKeys { FirstFlightKeys(domain: domain, staticKeys: [key.publicKey]) }
+    private var keys: HandshakeTagKeys { HandshakeTagKeys(domain: domain, staticKeys: [key.publicKey]) }
 
     private func flight(tagged isTagged: Bool = true) -> [UInt8] {
-        let preamble = Preamble(
+        let preamble = HandshakePreamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: domain,
             topic: TopicID([UInt8](repeating: 2, count: 16))!)
         let message = (0..<48).map { _ in UInt8.random(in: 0...255) }
@@ -77,7 +77,7 @@ struct PeerAcceptorTests {
         let flight = flight()
         // Before there are keys it waits.
         let early = try connected(sending: flight)
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         #expect(try await admits(1))
         var bytes = [UInt8](repeating: 0, count: 200)
         #expect(recv(try #require(admitted.first), &bytes, 200, 0) == flight.count)
@@ -93,7 +93,7 @@ struct PeerAcceptorTests {
     @Test("a wrong tag, other bytes and a flight that came before are closed without an answer")
     func refuses() async throws {
         defer { acceptor.close() }
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         let flight = flight()
         let first = try connected(sending: flight)
         #expect(try await admits(1))
@@ -109,10 +109,12 @@ struct PeerAcceptorTests {
     @Test("when silent connections exceed the slots the oldest is closed, and a peer that speaks is admitted")
     func silent() async throws {
         defer { acceptor.close() }
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         let outsiders = try (0..<3).map { _ in try connected() }
         #expect(isClosed(outsiders[0]))
-        #expect(send(outsiders[1], flight(), FirstFlightGate.byteCount, 0) == FirstFlightGate.byteCount)
+        #expect(
+            send(outsiders[1], flight(), FirstHandshakeMessageFilter.byteCount, 0)
+                == FirstHandshakeMessageFilter.byteCount)
         #expect(try await admits(1))
         let honest = try connected(sending: flight())
         #expect(try await admits(2))
@@ -122,13 +124,13 @@ struct PeerAcceptorTests {
     @Test("connections are refused while the event loop's queue is full, and admitted again once it has room")
     func full() async throws {
         defer { acceptor.close() }
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         var open: [Int32] = []
         for _ in 0..<3 { open.append(try connected(sending: flight())) }
         #expect(try await admits(3))
         let beyond = try connected(sending: flight())
         #expect(isClosed(beyond))
-        acceptor.releasePendingSlot()
+        acceptor.releasePendingConnectionSlot()
         open += [beyond, try connected(sending: flight())]
         #expect(try await admits(4))
         for connection in open { close(connection) }
@@ -149,9 +151,9 @@ struct PeerAcceptorTests {
             return pair[1]
         }
         // Before the thread runs, and after.
-        acceptor.receiveConnections(from: ends[0])
+        acceptor.receiveConnections(overUnixSocket: ends[0])
         let early = try give(flight())
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         #expect(try await admits(1))
         let wrong = try give(flight(tagged: false))
         #expect(isClosed(wrong))
@@ -165,7 +167,7 @@ struct PeerAcceptorTests {
 
     @Test("at its end silent connections are closed, and nobody comes in")
     func end() throws {
-        try acceptor.setKeys(keys)
+        try acceptor.setHandshakeKeys(keys)
         let silent = try connected()
         acceptor.close()
         #expect(isClosed(silent))

@@ -17,7 +17,7 @@ struct HostResolverTests {
                 {
                     stall.wait()
                     return "answered"
-                }, orElse: "failed", answer.succeed)
+                }, failureResult: "failed", answer.succeed)
         }
         #expect(try await answer.futureResult.get() == "failed")
     }

@@ -65,11 +65,11 @@ struct NameServiceTests {
         let connection = PendingDNSQueries<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
         let message = try DNSQuestion(reading: NameFixture.question)
         let question = NameServiceQuery(kind: .a, name: "web.mesh")
-        _ = waiting.add(question, of: .init(origin: connection, message: message, reply: 1))
-        _ = waiting.add(question, of: .init(origin: .datagram(nil), message: message, reply: 2))
+        _ = waiting.add(question, for: .init(origin: connection, message: message, reply: 1))
+        _ = waiting.add(question, for: .init(origin: .datagram(nil), message: message, reply: 2))
         waiting.removeClients(from: connection)
         #expect(waiting.askerCount == 1)
-        #expect(waiting.complete(DNSQueryID(number: 1)).map(\.reply) == [2])
+        #expect(waiting.removeQuery(DNSQueryID(number: 1)).map(\.reply) == [2])
     }
 
     @Test("a malformed query gets FORMERR, or is dropped if it has no header")
@@ -107,7 +107,7 @@ struct NameServiceTests {
 /// A service with one TCP connection, and what it asked.
 private final class NameFixture {
     let channel: EmbeddedChannel
-    private(set) var service: NameService!
+    private(set) var service: DNSServer!
     private(set) var asked: [(DNSQueryID, NameServiceQuery)] = []
     private(set) var answers: [(port: UInt16, code: UInt8)] = []
 
@@ -118,7 +118,7 @@ private final class NameFixture {
 
     init() {
         channel = EmbeddedChannel()
-        service = NameService(loop: channel.eventLoop) { [unowned self] in asked.append(($0, $1)) }
+        service = DNSServer(loop: channel.eventLoop) { [unowned self] in asked.append(($0, $1)) }
         try! channel.pipeline.syncOperations.addHandler(TCPQueryHandler(service))
     }
 

@@ -34,7 +34,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.link.sent == Array("onetwothree".utf8) })
             try await fixture.run { state in
                 state.outbound?.receiveDatagram(ByteBuffer(string: "answer"))
-                state.outbound?.receiveComplete()
+                state.outbound?.receivedBatchDidEnd()
             }
             #expect(workload.receive() == "answer")
         }
@@ -54,7 +54,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { state in
                 state.joinOutbound()
-                state.listener?.withdraw()
+                state.listener?.closeAfterOpenAssociations()
             }
             workload.send("late")
             #expect(await fixture.eventually { $0.unreachable?.destination == virtual })
@@ -171,9 +171,9 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { state in
                 state.joinOutbound()
-                state.outbound?.setDatagramPort(ofPort: other.port)
+                state.outbound?.setDatagramPort(other.port)
                 state.outbound?.receiveDatagram(ByteBuffer(string: "answer"))
-                state.outbound?.receiveComplete()
+                state.outbound?.receivedBatchDidEnd()
             }
             #expect(workload.receive() == "answer")
             workload.send("more", to: other)
@@ -200,12 +200,12 @@ struct DatagramTests {
             second.send("from another", to: source)
             #expect(await fixture.eventually { $0.link.ports == [other.port] })
             try await fixture.run { state in
-                state.inbound?.setDatagramPort(ofPort: other.port)
+                state.inbound?.setDatagramPort(other.port)
                 state.receiveInbound("there")
                 // A port that never answered isn't opened by this.
-                state.inbound?.setDatagramPort(ofPort: 9)
+                state.inbound?.setDatagramPort(9)
                 state.receiveInbound("nowhere")
-                state.inbound?.setDatagramPort(ofPort: asked.port)
+                state.inbound?.setDatagramPort(asked.port)
                 state.receiveInbound("here")
             }
             #expect(second.receive() == "there" && service.receive() == "here")
@@ -220,15 +220,15 @@ struct DatagramTests {
 }
 
 /// The state that the tests inspect; on the event loop only.
-final class DatagramState: DatagramOwner {
-    let callerPorts = CallerPorts { _ in false }
+final class DatagramState: UDPAssociationOwner {
+    let callerPorts = UDPSourcePortTable { _ in false }
     let loop: any EventLoop
-    let events: SocketEvents
+    let events: SocketEventDispatcher
     let thread: NamespaceThread
     let link = RecordingLink()
     var listener: DatagramListener?
-    var inbound: InboundAssociation?
-    var outbound: OutboundAssociation?
+    var inbound: InboundUDPAssociation?
+    var outbound: OutboundUDPAssociation?
     var began: (source: Endpoint, destination: Endpoint)?
     var beganCount = 0
     var unreachable: (source: Endpoint, destination: Endpoint)?
@@ -236,22 +236,23 @@ final class DatagramState: DatagramOwner {
 
     init(loop: any EventLoop, thread: NamespaceThread) throws {
         self.loop = loop
-        events = try SocketEvents(eventLoop: loop)
+        events = try SocketEventDispatcher(eventLoop: loop)
         self.thread = thread
     }
 
-    func joinOutbound() { outbound?.join(link, StreamID(number: 1)) }
+    func joinOutbound() { outbound?.attachToStream(link, StreamID(number: 1)) }
 
     func receiveInbound(_ text: String) {
         inbound?.receiveDatagram(ByteBuffer(string: text))
-        inbound?.receiveComplete()
+        inbound?.receivedBatchDidEnd()
     }
 
-    func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
         make(FlowHandle(number: UInt64(beganCount + 1)))
     }
 
-    func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
+    func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
+    {
         outbound = association
         began = (source, destination)
         beganCount += 1
@@ -259,7 +260,7 @@ final class DatagramState: DatagramOwner {
 
     var guestListener: DatagramListener?
 
-    func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? {
+    func replyListener(at endpoint: Endpoint) -> DatagramListener? {
         let listener = DatagramListener(endpoint, owner: self)
         listener.isServed = false
         try? listener.open(thread, on: loop)
@@ -273,7 +274,7 @@ final class DatagramState: DatagramOwner {
         listener.close()
     }
 
-    func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
+    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
         sendPortUnreachable(source: source, destination: destination)
     }
 
@@ -310,13 +311,13 @@ struct DatagramFixture {
     func openInbound(_ pairs: [(Endpoint, Endpoint)]) async throws {
         let routes = pairs.map { WorkloadRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
         try await run { state in
-            let association = InboundAssociation(
+            let association = InboundUDPAssociation(
                 FlowHandle(number: 1), routes: WorkloadRoutes(routes), events: state.events,
                 sockets: state.thread, callerPorts: state.callerPorts, owner: state)
             state.inbound = association
-            let isOpen = try association.open()
+            let isOpen = try association.openNextRoute()
             #expect(isOpen)
-            association.join(state.link, StreamID(number: 1))
+            association.attachToStream(state.link, StreamID(number: 1))
         }
     }
 

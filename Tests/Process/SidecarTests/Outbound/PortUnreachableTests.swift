@@ -9,7 +9,7 @@ struct PortUnreachableTests {
     @Test("the message quotes the refused datagram, with checksums that hold")
     func encoding() throws {
         let message = try #require(
-            PortUnreachable(
+            ICMPPortUnreachable(
                 source: Endpoint(IPAddress(v4: 0xC612_0102), 40_000),
                 destination: Endpoint(IPAddress(v4: 0xC612_0A0B), 53)))
         let bytes = message.encoded()
@@ -27,7 +27,7 @@ struct PortUnreachableTests {
         let source = try #require(IPAddress([UInt8](repeating: 1, count: 16)))
         let destination = try #require(IPAddress([UInt8](repeating: 2, count: 16)))
         let message = try #require(
-            PortUnreachable(source: Endpoint(source, 40_000), destination: Endpoint(destination, 53)))
+            ICMPPortUnreachable(source: Endpoint(source, 40_000), destination: Endpoint(destination, 53)))
         let bytes = message.encoded()
         #expect(bytes.count == 8 + 40 + 8)
         #expect(Array(bytes[..<8]) == [1, 4, 0, 0, 0, 0, 0, 0])
@@ -40,7 +40,7 @@ struct PortUnreachableTests {
     func wrongFamily() throws {
         let v4 = Endpoint(IPAddress(v4: 0xC612_0102), 1)
         let v6 = Endpoint(try #require(IPAddress([UInt8](repeating: 1, count: 16))), 1)
-        #expect(PortUnreachable(source: v4, destination: v6) == nil)
+        #expect(ICMPPortUnreachable(source: v4, destination: v6) == nil)
     }
 
     private func sum(_ bytes: ArraySlice<UInt8>) -> UInt32 {

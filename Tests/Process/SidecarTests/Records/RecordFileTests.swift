@@ -16,7 +16,7 @@ struct RecordFileTests {
     func chain() throws {
         try withDirectory { directory in
             let path = directory + "/a/b/r.jsonl"
-            var file = RecordFile(path: path)
+            var file = FlowRecordFileAppender(path: path)
             #expect(write([record(1), record(2)], to: &file).written == 2)
             file.close()
             let lines = try lines(of: path)
@@ -32,7 +32,7 @@ struct RecordFileTests {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"
             for number in 1...3 {
-                var file = RecordFile(path: path)
+                var file = FlowRecordFileAppender(path: path)
                 #expect(write([record(UInt64(number))], to: &file).written == 1)
                 file.close()
             }
@@ -46,7 +46,7 @@ struct RecordFileTests {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"
             func write(_ number: UInt64) {
-                var file = RecordFile(path: path)
+                var file = FlowRecordFileAppender(path: path)
                 #expect(self.write([record(number)], to: &file).written == 1)
                 file.close()
             }
@@ -68,7 +68,7 @@ struct RecordFileTests {
     func modes() throws {
         try withDirectory { directory in
             let path = directory + "/ns/name/r.jsonl"
-            var file = RecordFile(path: path)
+            var file = FlowRecordFileAppender(path: path)
             _ = write([record(1)], to: &file)
             file.close()
             var status = stat()
@@ -86,7 +86,7 @@ struct RecordFileTests {
                 let old = open(path, O_WRONLY | O_CREAT, 0o600)
                 ftruncate(old, off_t(Limits.recordFileBytesMaximum - 1))
                 close(old)
-                var file = RecordFile(path: path)
+                var file = FlowRecordFileAppender(path: path)
                 #expect(write([record(UInt64(number)), record(0)], to: &file).written == 2)
                 file.close()
             }
@@ -99,10 +99,11 @@ struct RecordFileTests {
     func cut() throws {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"
-            var file = RecordFile(path: path, fileBytes: 4_000)
+            var file = FlowRecordFileAppender(path: path, fileBytes: 4_000)
             let removal = RecordRemovalSummary(
                 workload: "a/b", instances: 3, bytes: 12, until: WallTime(milliseconds: 0))
-            var signer = RecordSigner(instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
+            var signer = FlowLogSigner(
+                instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
             let outcome = file.write([], removals: [removal], signer: &signer, at: Now.current())
             #expect(outcome.areRemovalsWritten && outcome.lines == 1)
             #expect(
@@ -124,7 +125,7 @@ struct RecordFileTests {
 
     @Test("a disk that takes nothing keeps the records waiting, and says why")
     func fullDisk() throws {
-        var file = RecordFile(path: "/dev/full")
+        var file = FlowRecordFileAppender(path: "/dev/full")
         for _ in 0..<2 {
             let outcome = write([record(1)], to: &file)
             #expect(outcome.written == 0 && outcome.lines == 0)
@@ -135,8 +136,10 @@ struct RecordFileTests {
     // MARK: -
 
     /// Writes records with a signer that can't sign.
-    private func write(_ records: [FlowRecord], to file: inout RecordFile) -> RecordFile.Outcome {
-        var signer = RecordSigner(instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
+    private func write(_ records: [FlowRecord], to file: inout FlowRecordFileAppender)
+        -> FlowRecordFileAppender.WriteResult
+    {
+        var signer = FlowLogSigner(instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
         return file.write(records, signer: &signer, at: Now.current())
     }
 

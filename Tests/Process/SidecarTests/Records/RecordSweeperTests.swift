@@ -38,8 +38,8 @@ struct RecordSweeperTests {
                 .sorted()
         }
 
-        func sweeper(_ bound: RecordRetention = RecordRetention()) throws -> RecordSweeper {
-            RecordSweeper(
+        func sweeper(_ bound: RecordRetention = RecordRetention()) throws -> FlowRecordSweeper {
+            FlowRecordSweeper(
                 paths: paths, workload: try WorkloadName(namespace: "a", name: "web"),
                 instance: RecordSweeperTests.own, bound: bound)
         }
@@ -66,15 +66,15 @@ struct RecordSweeperTests {
         flock(file, LOCK_SH)
         defer { close(file) }
         var sweeper = try place.sweeper()
-        let removed = sweeper.sweep(isUrgent: false, at: Now.current())
+        let removed = sweeper.deleteExpiredRecords(isUrgent: false, at: Now.current())
         #expect(
             removed.map(\.workload) == ["a/web", "b/job", "c/job"] && removed.map(\.instances) == [1, 1, 1])
         #expect(place.names("a/web") == [runs + ".jsonl", locked + ".jsonl"])
         #expect(place.names("b/job") == ["new.jsonl"] && place.names("c") == [])
         // No further sweep for an hour, unless the sidecar's own file runs out of room.
         try place.write("a/web/\(gone).jsonl", age: old)
-        #expect(sweeper.sweep(isUrgent: false, at: Now.current()).isEmpty)
-        #expect(sweeper.sweep(isUrgent: true, at: Now.current()).count == 1)
+        #expect(sweeper.deleteExpiredRecords(isUrgent: false, at: Now.current()).isEmpty)
+        #expect(sweeper.deleteExpiredRecords(isUrgent: true, at: Now.current()).count == 1)
     }
 
     @Test("a workload's record size limit applies even when another workload's sidecar sweeps")
@@ -82,14 +82,14 @@ struct RecordSweeperTests {
         let place = Place()
         for number in 0..<4 { try place.write("a/web/\(number).jsonl", kibibytes: 400, age: number) }
         var sweeper = try place.sweeper(RecordRetention(bytes: 1 << 20))
-        #expect(sweeper.sweep(isUrgent: false, at: Now.current()).first?.instances == 2)
+        #expect(sweeper.deleteExpiredRecords(isUrgent: false, at: Now.current()).first?.instances == 2)
         #expect(place.names("a/web") == ["0.jsonl", "1.jsonl", "kept"])
         try place.write("a/web/2.jsonl", kibibytes: 400, age: 2)
         unlink("\(place.directory)/records/.swept")
-        var other = RecordSweeper(
+        var other = FlowRecordSweeper(
             paths: place.paths, workload: try WorkloadName(namespace: "a", name: "db"),
             instance: RecordSweeperTests.own, bound: RecordRetention())
-        #expect(other.sweep(isUrgent: false, at: Now.current()).map(\.workload) == ["a/web"])
+        #expect(other.deleteExpiredRecords(isUrgent: false, at: Now.current()).map(\.workload) == ["a/web"])
         #expect(place.names("a/web") == ["0.jsonl", "1.jsonl", "kept"])
     }
 }

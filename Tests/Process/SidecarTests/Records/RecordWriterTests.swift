@@ -42,20 +42,22 @@ struct RecordWriterTests {
             let first = bench.credential(1)
             let second = bench.credential(2)
             var signer = bench.signer
-            signer.adopt(first)
-            var file = RecordFile(path: bench.path)
+            signer.setSigningCredential(first)
+            var file = FlowRecordFileAppender(path: bench.path)
             #expect(file.write([bench.record(1)], signer: &signer, at: bench.now).failure == nil)
-            signer.adopt(second)
+            signer.setSigningCredential(second)
             #expect(
                 file.write([bench.record(2)], signer: &signer, isLast: true, at: bench.now).signatures == 1)
             let lines = try bench.lines()
             #expect(lines.count == 4)
-            for (place, mark, credential) in [(0, RecordSignature.Occasion.begin, first), (3, .end, second)] {
+            for (place, mark, credential) in [
+                (0, FlowLogSignedStatement.SigningReason.begin, first), (3, .end, second),
+            ] {
                 let chain =
                     place == 0
                     ? [UInt8](repeating: 0, count: 32)
                     : [UInt8](hex: String(lines[place - 1].suffix(66).prefix(64)))!
-                let statement = RecordSignature(
+                let statement = FlowLogSignedStatement(
                     mark: mark, instance: bench.instance, incarnation: 7, time: bench.now.wall, chain: chain)
                 let text = try #require(lines[place].split(separator: #""signature":""#).last)
                 let signature = try #require([UInt8](hex: String(text.prefix(128))))
@@ -70,13 +72,13 @@ struct RecordWriterTests {
     func rotation() throws {
         try Bench.with { bench in
             var signer = bench.signer
-            signer.adopt(bench.credential(1))
-            var file = RecordFile(path: bench.path)
+            signer.setSigningCredential(bench.credential(1))
+            var file = FlowRecordFileAppender(path: bench.path)
             _ = file.write([bench.record(1)], signer: &signer, at: bench.now)
             file.close()
             // As if much had been written.
             try #require(truncate(bench.path, off_t(Limits.recordFileBytesMaximum - 2)) == 0)
-            file = RecordFile(path: bench.path)
+            file = FlowRecordFileAppender(path: bench.path)
             let outcome = file.write([bench.record(2), bench.record(3)], signer: &signer, at: bench.now)
             #expect(outcome.written == 2 && outcome.failure == nil)
             let file1 = try #require(FileHandle(forReadingAtPath: bench.path + ".1"))
@@ -94,7 +96,7 @@ struct RecordWriterTests {
             close(open(bench.path, O_WRONLY | O_CREAT, 0o600))
             try #require(truncate(bench.path, off_t(Limits.recordFileBytesMaximum)) == 0)
             var signer = bench.signer
-            var file = RecordFile(path: bench.path)
+            var file = FlowRecordFileAppender(path: bench.path)
             #expect(file.write([bench.record(1)], signer: &signer, at: bench.now).written == 1)
             #expect(try bench.lines().count == 1)
         }
@@ -191,10 +193,10 @@ private final class Bench {
     private init() { domain = SimulatedDomain(name: "bench", random: &random, at: now.wall) }
 
     var path: String { directory + "/r.jsonl" }
-    var signer: RecordSigner { RecordSigner(instance: instance, incarnation: 7) }
+    var signer: FlowLogSigner { FlowLogSigner(instance: instance, incarnation: 7) }
 
-    func writer(pressed: @escaping @Sendable (Bool) -> Void = { _ in }) -> RecordWriter {
-        RecordWriter(path: path, signer: signer, warn: { _ in }, pressed: pressed)
+    func writer(pressed: @escaping @Sendable (Bool) -> Void = { _ in }) -> FlowRecordWriter {
+        FlowRecordWriter(path: path, signer: signer, warn: { _ in }, pressed: pressed)
     }
 
     func credential(_ number: Int) -> Credential {

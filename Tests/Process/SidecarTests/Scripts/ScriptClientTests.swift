@@ -11,14 +11,14 @@ import Transport
 @Suite("The client of the scripts' process")
 struct ScriptClientTests {
     /// Each start runs the next closure of `plays`.
-    private final class Stage: ScriptStarter {
+    private final class Stage: ScriptProcessStarter {
         private var plays: [@Sendable (Int32) -> Void]
         private(set) var startCount = 0
         private(set) var endCount = 0
 
         init(_ plays: [@Sendable (Int32) -> Void]) { self.plays = plays }
 
-        func startScripts(channel: CInt) throws(SystemError) {
+        func startScriptProcess(channel: CInt) throws(SystemError) {
             startCount += 1
             guard !plays.isEmpty else { throw SystemError("no process", code: ENOENT) }
             let own = dup(channel)
@@ -29,7 +29,7 @@ struct ScriptClientTests {
             }
         }
 
-        func endScripts() { endCount += 1 }
+        func killScriptProcess() { endCount += 1 }
     }
 
     /// Reads one request whole, as far as this machine sends it at once.
@@ -50,9 +50,9 @@ struct ScriptClientTests {
     }
 
     private func run(
-        _ client: ScriptClient, calls: (ContiguousArray<ByteString>, UInt8) -> [UInt8] = { _, _ in [] }
+        _ client: ScriptProcessClient, calls: (ContiguousArray<ByteString>, UInt8) -> [UInt8] = { _, _ in [] }
     ) -> String {
-        let reply = client.run(
+        let reply = client.runScript(
             .text("script"), keys: [], arguments: [], version: 2, call: calls)
         return String(decoding: reply, as: UTF8.self)
     }
@@ -68,7 +68,7 @@ struct ScriptClientTests {
             }
         ])
         var called: [[ByteString]] = []
-        let client = ScriptClient(starter: stage) { _, _ in }
+        let client = ScriptProcessClient(starter: stage) { _, _ in }
         var versions: [UInt8] = []
         let reply = run(client) { words, version in
             called.append(Array(words))
@@ -81,7 +81,7 @@ struct ScriptClientTests {
 
     @Test("an error is one line, whatever the process says")
     func errors() {
-        let client = ScriptClient(
+        let client = ScriptProcessClient(
             starter: Stage([Self.say(Self.message("X", "ERR a\r\n+OK\u{1B}"))])
         ) { _, _ in }
         #expect(run(client) == "-ERR a  +OK \r\n")
@@ -90,7 +90,7 @@ struct ScriptClientTests {
     @Test("a process that ends is an error, and the next script starts another")
     func end() {
         let stage = Stage([Self.listen, Self.say(Self.message("D", "+OK\r\n"))])
-        let client = ScriptClient(starter: stage) { _, _ in }
+        let client = ScriptProcessClient(starter: stage) { _, _ in }
         #expect(run(client).hasPrefix("-ERR script aborted: "))
         #expect(run(client) == "+OK\r\n")
         #expect(stage.startCount == 2)
@@ -99,7 +99,7 @@ struct ScriptClientTests {
     @Test("a process that can't run scripts says why")
     func refusal() {
         let why = "no scripts without Lua"
-        let client = ScriptClient(
+        let client = ScriptProcessClient(
             starter: Stage([Self.say(Self.message("F", why)), Self.say(Self.message("F", why))])
         ) { _, _ in }
         #expect(run(client) == "-ERR \(why)\r\n")
@@ -114,7 +114,7 @@ struct ScriptClientTests {
         ] as [[UInt8]])
     func nonsense(bytes: [UInt8]) {
         let stage = Stage([Self.say(bytes)])
-        let client = ScriptClient(starter: stage) { _, _ in }
+        let client = ScriptProcessClient(starter: stage) { _, _ in }
         #expect(run(client).hasPrefix("-ERR script aborted: "))
         #expect(stage.endCount == 1)
     }
@@ -128,14 +128,14 @@ struct ScriptClientTests {
                 Self.listen(channel)
             }
         ])
-        let client = ScriptClient(starter: stage, timeout: .milliseconds(10)) { _, _ in }
+        let client = ScriptProcessClient(starter: stage, timeout: .milliseconds(10)) { _, _ in }
         #expect(run(client) == "-ERR script aborted: timed out after 0.01 s\r\n")
         #expect(stage.endCount == 1)
     }
 
     @Test("without a process there is an error")
     func noProcess() {
-        let client = ScriptClient(starter: Stage([])) { _, _ in }
+        let client = ScriptProcessClient(starter: Stage([])) { _, _ in }
         #expect(run(client) == "-ERR script aborted: no process: No such file or directory\r\n")
     }
 }

@@ -12,11 +12,11 @@ import Workloads
 /// The real process, confined as under a launcher, with Debian's Lua.
 @Suite("The process of scripts")
 struct ScriptProcessTests {
-    private final class Spawner: ScriptStarter {
+    private final class Spawner: ScriptProcessStarter {
         private(set) var process: pid_t = 0
 
-        func startScripts(channel: CInt) throws(SystemError) {
-            endScripts()
+        func startScriptProcess(channel: CInt) throws(SystemError) {
+            killScriptProcess()
             let path = Spawner.executable
             let source = fcntl(channel, F_DUPFD_CLOEXEC, 10)
             defer { close(source) }
@@ -37,14 +37,14 @@ struct ScriptProcessTests {
             if code != 0 { throw SystemError("posix_spawn(\(path))", code: code) }
         }
 
-        func endScripts() {
+        func killScriptProcess() {
             guard process > 0 else { return }
             kill(process, SIGKILL)
             waitpid(process, nil, 0)
             process = 0
         }
 
-        deinit { endScripts() }
+        deinit { killScriptProcess() }
 
         private static var executable: String {
             var directory = Bundle.main.executableURL?.deletingLastPathComponent()
@@ -56,15 +56,15 @@ struct ScriptProcessTests {
     }
 
     private let spawner = Spawner()
-    private let client: ScriptClient
+    private let client: ScriptProcessClient
 
-    init() { client = ScriptClient(starter: spawner, timeout: .seconds(60)) { _, _ in } }
+    init() { client = ScriptProcessClient(starter: spawner, timeout: .seconds(60)) { _, _ in } }
 
     private func run(
         _ script: String, keys: [String] = [], arguments: [String] = [], version: UInt8 = 2,
         reply: String = "+OK\r\n"
     ) -> String {
-        let answer = client.run(
+        let answer = client.runScript(
             .text(ByteString(script)), keys: keys.map { ByteString($0) },
             arguments: arguments.map { ByteString($0) },
             version: version
@@ -200,10 +200,12 @@ struct ScriptProcessTests {
     @Test("a script's log lines are capped at the limit", arguments: [0, 1])
     func logging(more: Int) {
         var lines: [String] = []
-        let client = ScriptClient(starter: spawner, timeout: .seconds(60)) { lines.append("\($0) \($1)") }
+        let client = ScriptProcessClient(starter: spawner, timeout: .seconds(60)) {
+            lines.append("\($0) \($1)")
+        }
         let count = Limits.scriptLogLinesMaximum + more
         let script = "for i = 1, \(count) do redis.log(redis.LOG_WARNING, 'line', i) end"
-        _ = client.run(.text(ByteString(script)), keys: [], arguments: [], version: 2) { _, _ in [] }
+        _ = client.runScript(.text(ByteString(script)), keys: [], arguments: [], version: 2) { _, _ in [] }
         #expect(lines.count == Limits.scriptLogLinesMaximum && lines.first == "3 line 1")
     }
 

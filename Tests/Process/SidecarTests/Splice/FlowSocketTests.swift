@@ -108,7 +108,7 @@ struct FlowSocketTests {
     func resetFoundByWrite() async throws {
         try await withSplice { splice in
             await splice.run { [workload = splice.workload] in
-                $0.flow.join($0.link, StreamID(number: 1))
+                $0.flow.attachToStream($0.link, StreamID(number: 1))
                 workload.send("no")
                 workload.abort()
                 $0.receive("request")
@@ -156,9 +156,10 @@ struct FlowSocketTests {
             splice.workload.send("last")
             splice.workload.close()
             #expect(await splice.eventually { $0.link.isFinished })
-            #expect(await splice.run { !$0.flow.finishIfDelivered() && $0.flow.undeliveredByteCount == 4 })
+            #expect(
+                await splice.run { !$0.flow.closeIfFullyDelivered() && $0.flow.undeliveredByteCount == 4 })
             await splice.run { $0.link.isAccepted = true }
-            #expect(await splice.run { $0.flow.finishIfDelivered() } == peerFinishes)
+            #expect(await splice.run { $0.flow.closeIfFullyDelivered() } == peerFinishes)
             #expect(await splice.run { $0.link.resetReason } == (peerFinishes ? .finished : nil))
         }
     }
@@ -175,7 +176,7 @@ struct FlowSocketTests {
             #expect(stopped < 2 << 20)
             await splice.run {
                 $0.link.room = .max
-                $0.flow.becameSendable()
+                $0.flow.streamDidBecomeWritable()
             }
             #expect(await splice.eventually { $0.link.sent.count == total })
             sender.wait()
@@ -193,7 +194,7 @@ struct FlowSocketTests {
             splice.workload.shutDownOutput()
             #expect(await splice.eventually { $0.link.sent == Array("last".utf8) })
             #expect(await splice.run { $0.ended == nil && !$0.link.isFinished })
-            await splice.run { $0.flow.becameSendable() }
+            await splice.run { $0.flow.streamDidBecomeWritable() }
             #expect(await splice.eventually { $0.link.isFinished && $0.ended == .finished })
         }
     }

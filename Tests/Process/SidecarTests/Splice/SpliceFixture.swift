@@ -33,23 +33,23 @@ final class RecordingLink: StreamLink {
         sent += bytes.readableBytesView
         ports.append(port)
     }
-    func finish(_ stream: StreamID) { isFinished = true }
-    func reset(_ stream: StreamID, _ reason: CloseReason) { resetReason = reason }
-    func reportConsumed(_ count: Int, on stream: StreamID) { consumedByteCount += count }
+    func finishStream(_ stream: StreamID) { isFinished = true }
+    func resetStream(_ stream: StreamID, _ reason: CloseReason) { resetReason = reason }
+    func reportConsumedBytes(_ count: Int, on stream: StreamID) { consumedByteCount += count }
     func send(_ frame: ControlFrame) {}
-    func isAccepted(_ stream: StreamID) -> Bool { isAccepted }
+    func isStreamAccepted(_ stream: StreamID) -> Bool { isAccepted }
     func queuedByteCount(on stream: StreamID) -> Int { 0 }
 }
 
 /// The state that the test inspects; on the event loop only.
 final class SpliceState: FlowOwner {
     let link = RecordingLink()
-    let events: SocketEvents
+    let events: SocketEventDispatcher
     var flow: FlowSocket!
     var ended: CloseReason?
 
     init(_ socket: Int32, on loop: any EventLoop) throws {
-        events = try SocketEvents(eventLoop: loop)
+        events = try SocketEventDispatcher(eventLoop: loop)
         Socket.setResetOnClose(socket)
         flow = FlowSocket(socket, handle: FlowHandle(number: 1), owner: self, events: events)
         flow.startWatching()
@@ -57,7 +57,7 @@ final class SpliceState: FlowOwner {
 
     func receive(_ text: String) {
         flow.receive(ByteBuffer(string: text))
-        flow.receiveComplete()
+        flow.receivedBatchDidEnd()
     }
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { ended = reason }
@@ -103,7 +103,7 @@ struct SpliceFixture {
     }
 
     func join() async {
-        await run { $0.flow.join($0.link, StreamID(number: 1)) }
+        await run { $0.flow.attachToStream($0.link, StreamID(number: 1)) }
     }
 
     @discardableResult

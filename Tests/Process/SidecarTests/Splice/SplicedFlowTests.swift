@@ -73,7 +73,7 @@ struct SplicedFlowTests {
                 $0.lend()
                 return $0.permit.bytesReceived
             }
-            #expect(firstTurn <= SocketEvents.turnBytes, "other connections have their turns")
+            #expect(firstTurn <= SocketEventDispatcher.turnBytes, "other connections have their turns")
             #expect(pair.callee.receive(total).utf8.count == total)
             sender.wait()
         }
@@ -157,9 +157,9 @@ struct SplicedFlowTests {
 
 /// Both sidecars' sides of one flow, on one event loop.
 private final class LentState {
-    let events: SocketEvents
+    let events: SocketEventDispatcher
     let permit: FlowPermit
-    private(set) var lent: LentFlow!
+    private(set) var lent: PassedSocketFlow!
     private(set) var spliced: SplicedFlow!
     private let caller = Owner()
     private let callee = Owner()
@@ -174,33 +174,33 @@ private final class LentState {
 
     /// Tells the caller's side what the callee's says.
     private final class Link: StreamLink {
-        weak var lent: LentFlow?
+        weak var lent: PassedSocketFlow?
         func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool { true }
         func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?) {}
-        func finish(_ stream: StreamID) {}
-        func reportConsumed(_ count: Int, on stream: StreamID) {}
-        func isAccepted(_ stream: StreamID) -> Bool { true }
+        func finishStream(_ stream: StreamID) {}
+        func reportConsumedBytes(_ count: Int, on stream: StreamID) {}
+        func isStreamAccepted(_ stream: StreamID) -> Bool { true }
         func queuedByteCount(on stream: StreamID) -> Int { 0 }
         var finishesStreams: Bool { true }
-        func reset(_ stream: StreamID, _ reason: CloseReason) { lent?.receiveReset(reason) }
+        func resetStream(_ stream: StreamID, _ reason: CloseReason) { lent?.receiveReset(reason) }
         func send(_ frame: ControlFrame) {
-            if case .account(_, let account) = frame { lent?.receiveAccount(account) }
+            if case .account(_, let account) = frame { lent?.handlePassedSocketReport(account) }
         }
     }
 
     init(_ client: Int32, _ program: Int32, on loop: any EventLoop) throws {
-        events = try SocketEvents(eventLoop: loop)
+        events = try SocketEventDispatcher(eventLoop: loop)
         let web = try WorkloadName(namespace: "default", name: "web")
-        let gate = DecisionGate(clock: { Now.current().monotonic })
+        let gate = DecisionEpochCounter(clock: { Now.current().monotonic })
         permit = try #require(
             Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
                 .permit(for: .allow("a test")))
         for socket in [client, program] { Socket.setResetOnClose(socket) }
-        lent = LentFlow(client, handle: FlowHandle(number: 1), owner: caller)
+        lent = PassedSocketFlow(client, handle: FlowHandle(number: 1), owner: caller)
         spliced = SplicedFlow(
             program, handle: FlowHandle(number: 2), permit: permit, owner: callee, events: events)
         link.lent = lent
-        spliced.join(link, StreamID(number: 1))
+        spliced.attachToStream(link, StreamID(number: 1))
     }
 
     func lend() { spliced.receiveSocket(dup(lent.socket)) }

@@ -9,15 +9,17 @@ import Workloads
 
 @Suite("The channel between sidecar and state")
 struct StateChannelMutationTests {
-    private static func pair() -> (ChildChannel, ChildChannel) {
+    private static func pair() -> (ChildProcessChannel, ChildProcessChannel) {
         var ends: [Int32] = [-1, -1]
         precondition(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0)
-        return (ChildChannel(descriptor: ends[0]), ChildChannel(descriptor: ends[1]))
+        return (ChildProcessChannel(descriptor: ends[0]), ChildProcessChannel(descriptor: ends[1]))
     }
 
     /// Moves everything that `from` has to send.
-    private func frames(from: ChildChannel, to: ChildChannel) throws -> [ChildChannel.Frame] {
-        var frames: [ChildChannel.Frame] = []
+    private func frames(from: ChildProcessChannel, to: ChildProcessChannel) throws -> [ChildProcessChannel
+        .Frame]
+    {
+        var frames: [ChildProcessChannel.Frame] = []
         while true {
             let isDone = from.flush()
             guard to.readAvailable() != .nothing || !isDone else { return frames }
@@ -42,13 +44,13 @@ struct StateChannelMutationTests {
         configuration.conditional = .deny
         configuration.memory = .max
         configuration.replicas = 5
-        let settings = StateSettings(
+        let settings = StateProcessSettings(
             workload: "a/b", path: "/data", replica: [9], group: try #require(StateGroup([UInt8](0..<16))),
             otherGroup: try #require(StateGroup([UInt8](16..<32))), configuration: configuration,
             address: "here",
             isStrong: true, founds: 7, isGuest: false, isWitness: true)
         let large = [UInt8](repeating: 7, count: Limits.channelMessageBytesMaximum)
-        let requests: [StateRequest] = [
+        let requests: [StateProcessRequest] = [
             .begin(settings), .listen, .adopt(from: "there"), .replicaUp(Self.replica),
             .replicaDown(Self.replica),
             .received([5], from: Self.replica), .hear(channel: [1], text: large), .watch(true), .watch(false),
@@ -56,9 +58,9 @@ struct StateChannelMutationTests {
             .leave, .close,
         ]
         let (one, other) = Self.pair()
-        for request in requests { one.add(request.frame) }
-        #expect(try frames(from: one, to: other).map { try StateRequest($0) } == requests)
-        for report in Self.reports { other.add(report.frame) }
+        for request in requests { one.enqueue(request.frame) }
+        #expect(try frames(from: one, to: other).map { try StateProcessRequest($0) } == requests)
+        for report in Self.reports { other.enqueue(report.frame) }
         #expect(try frames(from: other, to: one).map { try StateProcessReport($0) } == Self.reports)
         #expect(try StateProcessReport(StateProcessReport.told("a\u{1B}[2J\n").frame) == .told("a [2J "))
     }
@@ -67,7 +69,9 @@ struct StateChannelMutationTests {
     func descriptors() throws {
         let (one, other) = Self.pair()
         let pairs = (0..<40).map { _ in Self.pair() }
-        for pair in pairs { one.add(StateRequest.listen.frame, descriptor: dup(pair.0.descriptor)) }
+        for pair in pairs {
+            one.enqueue(StateProcessRequest.listen.frame, descriptor: dup(pair.0.descriptor))
+        }
         #expect(one.flush())
         var count = 0
         while other.readAvailable() != .nothing {
@@ -84,10 +88,10 @@ struct StateChannelMutationTests {
     @Test("a frame of the largest size is taken, and one byte more is refused")
     func limit() throws {
         let (one, other) = Self.pair()
-        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 5)]))
+        one.enqueue(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 5)]))
         #expect(try frames(from: one, to: other).count == 1)
-        one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 4)]))
-        #expect(throws: ChildChannel.MalformedFrameError.self) { try frames(from: one, to: other) }
+        one.enqueue(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 4)]))
+        #expect(throws: ChildProcessChannel.MalformedFrameError.self) { try frames(from: one, to: other) }
     }
 
     @Test("no damage to the state's reports ends the sidecar")
@@ -95,7 +99,7 @@ struct StateChannelMutationTests {
         func number(_ name: String) -> Int? { getenv(name).flatMap { Int(String(cString: $0)) } }
         var random = SeededRandom(seed: UInt64(number("MESH_FUZZ_SEED") ?? 2026))
         let (one, other) = Self.pair()
-        for report in Self.reports { one.add(report.frame) }
+        for report in Self.reports { one.enqueue(report.frame) }
         var seed = [UInt8](repeating: 0, count: one.unsentBytes)
         #expect(one.flush() && read(other.descriptor, &seed, seed.count) == seed.count)
         var refused = 0

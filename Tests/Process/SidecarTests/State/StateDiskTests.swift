@@ -192,7 +192,7 @@ private struct DiskOwner {
         }
     }
 
-    let disk: StateDisk
+    let disk: StateDiskThread
     let mailbox = Mailbox()
     var log: StateLog
     var waiting = 0
@@ -203,7 +203,8 @@ private struct DiskOwner {
 
     init(path: String, segmentBytes: Int) throws {
         let mailbox = mailbox
-        disk = try StateDisk(directory: StateDirectory(path: path)) { outcome, _ in mailbox.put(outcome) }
+        disk = try StateDiskThread(directory: StateDirectory(path: path)) { outcome, _ in mailbox.put(outcome)
+        }
         let group = StateGroup([UInt8](repeating: 7, count: 16))!
         log = StateLog(configuration: StateLogConfiguration(group: group, segmentBytes: segmentBytes))
     }
@@ -229,7 +230,7 @@ private struct DiskOwner {
             switch effect {
             case .perform(let job):
                 waiting += 1
-                disk.perform(job)
+                disk.enqueue(job)
             case .opened(let opening): self.opening = opening
             case .record: records += 1
             case .durable(let through): durable = through

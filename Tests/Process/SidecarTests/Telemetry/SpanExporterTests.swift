@@ -27,7 +27,7 @@ struct SpanExporterTests {
     private func exporter(
         _ port: UInt16, _ loop: any EventLoop, _ host: String = "127.0.0.1"
     ) throws -> SpanExporter {
-        let source = SpanSource(
+        let source = SpanEmitter(
             workload: try WorkloadName(namespace: "a", name: "b"), version: "1",
             instance: InstanceID([UInt8](repeating: 1, count: 16))!)
         return SpanExporter(
@@ -66,7 +66,7 @@ struct SpanExporterTests {
         #expect(text.contains("content-type: application/x-protobuf\r\n"))
         #expect(text.contains("host: \(host):\(collector.port)\r\n"))
         let end = try #require(Data(request).range(of: Data("\r\n\r\n".utf8)))
-        let source = SpanSource(
+        let source = SpanEmitter(
             workload: try WorkloadName(namespace: "a", name: "b"), version: "1",
             instance: InstanceID([UInt8](repeating: 1, count: 16))!)
         #expect(

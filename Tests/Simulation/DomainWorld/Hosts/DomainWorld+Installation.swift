@@ -75,7 +75,7 @@ extension DomainWorld {
         var files: [String: [UInt8]] = DomainKeys.files(of: index, joins: joins, names: invitation(of: index))
         var known = KnownHosts(domain: DomainKeys.bundle.id)
         for other in 0..<scenario.hosts {
-            _ = known.recordSighting(knownHost(other, joins: other == index ? joins : 0))
+            _ = known.recordHostSeen(knownHost(other, joins: other == index ? joins : 0))
         }
         files[DomainWorld.paths.knownHostsFile] = known.encoded()
         for (path, bytes) in files.sorted(by: { $0.key < $1.key }) { put(bytes, at: path, in: root) }

@@ -340,9 +340,13 @@ struct PolicyCase {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
         let from = DecisionPreview.SidecarInputs(configuration: own, standing: nil)
         let to = DecisionPreview.SidecarInputs(configuration: other, standing: nil)
-        return DecisionPreview.callerDecision(from, calls: other.workload, knownAs: nil, port: port, at: now)
+        return DecisionPreview.callerDecision(
+            from, callee: other.workload, calleeInputs: nil, port: port, at: now
+        )
+        .isAllowed
+            && DecisionPreview.calleeDecision(
+                to, caller: own.workload, callerInputs: nil, port: port, at: now
+            )
             .isAllowed
-            && DecisionPreview.calleeDecision(to, isCalledBy: own.workload, knownAs: nil, port: port, at: now)
-                .isAllowed
     }
 }

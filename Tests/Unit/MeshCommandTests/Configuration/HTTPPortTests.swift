@@ -94,7 +94,7 @@ struct HTTPPortTests {
     @Test("request rules cover every way to the program's port, and open no other port")
     func ports() throws {
         let configuration = try compile(Self.serves, "accepts: ['*=GET /', 'job:5432', 'job=PUT /a', admin]")
-        let authorizer = Authorizer(configuration: configuration, gate: DecisionGate())
+        let authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
         #expect(
             configuration.isHTTP(ServicePort(8080, .tcp)) && !configuration.isHTTP(ServicePort(8080, .udp)))
         #expect(try !authorizer.mayServe(name("client"), port: ServicePort(5432, .tcp)).isAllowed)
@@ -117,9 +117,11 @@ struct HTTPPortTests {
             configuration.allowCalls(
                 from: opener,
                 for: [try PortPublication(parsing: "81:8080"), try PortPublication(parsing: "82:9")])
-            let grant = RequestGrant(for: opener, at: ServicePort(8080, .tcp), of: configuration)
-            #expect(grant.caller == "outside/clients" && grant.decide("PUT", [0x2F]) == .refused(.noRule))
-            #expect(grant.decide("GET", [0x2F]) == .allowed(rule: "GET /"))
+            let grant = HTTPRequestPermissions(for: opener, at: ServicePort(8080, .tcp), of: configuration)
+            #expect(
+                grant.caller == "outside/clients"
+                    && grant.authorizeRequest(method: "PUT", target: [0x2F]) == .refused(.noRule))
+            #expect(grant.authorizeRequest(method: "GET", target: [0x2F]) == .allowed(rule: "GET /"))
         }
         #expect(configuration.contradictions().isEmpty)
     }

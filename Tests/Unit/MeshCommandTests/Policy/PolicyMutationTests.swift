@@ -39,7 +39,7 @@ import Testing
             taken += 1
             let text = String(decoding: bytes, as: UTF8.self)
             #expect(try compile(Array(PolicyText.file(document).utf8)) == document, "\(text)")
-            #expect(try PolicyDocument(body: document.body()) == document, "\(text)")
+            #expect(try PolicyDocument(body: document.encodedBody()) == document, "\(text)")
         }
         #expect(taken > Self.rounds / 100, "too little is taken for this test to mean anything: \(taken)")
     }

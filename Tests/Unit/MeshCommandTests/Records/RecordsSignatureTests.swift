@@ -49,10 +49,11 @@ private struct SignedSeries {
     mutating func add(_ count: Int) { for record in RecordFixture.some(count) { add(record) } }
 
     mutating func sign(
-        _ mark: RecordSignature.Occasion, at time: WallTime = SignedSeries.start, over other: [UInt8]? = nil,
+        _ mark: FlowLogSignedStatement.SigningReason, at time: WallTime = SignedSeries.start,
+        over other: [UInt8]? = nil,
         instance: InstanceID = SignedSeries.instance
     ) {
-        let statement = RecordSignature(
+        let statement = FlowLogSignedStatement(
             mark: mark, instance: instance, incarnation: 1, time: time, chain: other ?? chain)
         let certificates = ([credential.certificate] + credential.chain).map { "\"\($0.encoded.hex)\"" }
         add(

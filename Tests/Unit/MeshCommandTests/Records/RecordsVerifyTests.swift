@@ -37,7 +37,7 @@ import Testing
 
     @Test("a line that a sidecar wrote is proved by its chain, byte for byte")
     func golden() throws {
-        // Written by `RecordFile` of Sources/Sidecar; see its tests for the record.
+        // Written by `FlowRecordFileAppender` of Sources/Sidecar; see its tests for the record.
         let line = RecordFixture.lines([RecordFixture()])[0]
         let (body, chain) = try #require(
             Array(line.utf8).withUnsafeBytes { bytes in

@@ -81,7 +81,7 @@ import Workloads
         let mesh = FakeMesh()
         mesh.start("default/web")
         let lines = [
-            Self.refused("web.mesh:80", rule: Remedy.down, time: "2026-01-01T00:00:01.000Z", port: 80),
+            Self.refused("web.mesh:80", rule: RefusalAdvice.down, time: "2026-01-01T00:00:01.000Z", port: 80),
             Self.refused(nil, rule: "not in serves", time: "2026-01-01T00:00:02.000Z", port: 81),
         ]
         _ = try mesh.write(lines.joined(), to: Self.name)
@@ -94,10 +94,11 @@ import Workloads
     func helpful() throws {
         let client = try WorkloadName(namespace: "default", name: "client")
         let web = try WorkloadName(namespace: "default", name: "web")
-        var refusal = Remedy.Refusal(
-            rule: Remedy.notServed, direction: .outbound, source: client, destination: web, address: "",
+        var refusal = RefusalAdvice.Refusal(
+            rule: RefusalAdvice.notServed, direction: .outbound, source: client, destination: web,
+            address: "",
             port: 53)
-        func advice() -> String { Remedy(refusal)?.description ?? "" }
+        func advice() -> String { RefusalAdvice(refusal)?.description ?? "" }
         refusal.callee = WorkloadConfiguration(workload: web)
         #expect(advice().hasPrefix("add --accept client to web"))
         refusal.flowProtocol = .udp
@@ -107,7 +108,7 @@ import Workloads
         #expect(advice().hasPrefix("add --serve any to web"))
         refusal.flowProtocol = .tcp
         #expect(!advice().contains("add") && advice().contains("wasn't listening"))
-        refusal.rule = Remedy.noEgress
+        refusal.rule = RefusalAdvice.noEgress
         refusal.destination = nil
         refusal.address = "[2001:db8::1]:443"
         #expect(advice().hasPrefix("no egress rule can allow it"))

@@ -127,11 +127,11 @@ final class LineEngine: ScriptEngine {
             .map { $0.split(separator: 32).map { ByteString(Array($0)) } }
     }
 
-    func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult {
+    func loadLibrary(_ library: ByteString, code: ByteString) -> LibraryLoadResult {
         .registered(lines(code).flatMap { [$0[0], "", $0[1] == "-" ? "" : $0[1]] })
     }
 
-    func run(
+    func runScript(
         _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8] {

@@ -44,7 +44,7 @@ import Testing
     }
 
     private func sealed(_ request: CallbackRequest, by name: String = "client") throws -> [UInt8] {
-        try request.sealed(
+        try request.signAndEncrypt(
             to: TrustFixture.exchange(1).publicKey, by: try credential(name, seed: 2, isElsewhere: true),
             ephemeral: TrustFixture.exchange(9))
     }
@@ -138,7 +138,7 @@ import Testing
     func changed() throws {
         let bytes = try sealed(request())
         func opened(_ bytes: [UInt8], _ key: UInt8 = 1) -> Bool {
-            (try? CallbackRequest.opened(
+            (try? CallbackRequest.decryptAndVerify(
                 bytes, by: [TrustFixture.exchange(key)], trusting: fixture.bundle, at: now.wall)) != nil
         }
         #expect(opened(bytes) && !opened(bytes, 2) && !opened(Array(bytes.dropLast())))
@@ -150,7 +150,7 @@ import Testing
         }
         let outsider = try TrustFixture(seed: 0x30)
         #expect(throws: CallbackRefusal.self) {
-            try CallbackRequest.opened(
+            try CallbackRequest.decryptAndVerify(
                 bytes, by: [TrustFixture.exchange(1)], trusting: outsider.bundle, at: now.wall)
         }
     }

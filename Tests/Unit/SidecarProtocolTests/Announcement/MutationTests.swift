@@ -25,8 +25,8 @@ import Testing
             Tombstone(certificate: leaf, incarnation: 1, sequence: 1).signed(by: keys),
             request.signed(by: keys), IssuerAnswer.issued(try IssuerMessageTests().issued()).encoded(),
             try initiator.writeMessage(payload: [1, 2, 3]), try policies.sign(policies.full()).encoded,
-            policies.full().body(),
-            FreshnessBeacon.signed(of: fixture.bundle.id, at: TrustFixture.now, by: keys),
+            policies.full().encodedBody(),
+            FreshnessBeacon.signedBeaconBytes(of: fixture.bundle.id, at: TrustFixture.now, by: keys),
             PolicyMessage.part(PolicyPart(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2])).item
                 .encoded(),
             OperatingKeyRequest(domain: fixture.bundle.id, key: keys.publicKey).signed(by: keys),

@@ -114,19 +114,20 @@ enum ParserProperties {
     @Sendable static func policy(_ bytes: [UInt8]) {
         guard let policy = try? SignedPolicy(canonical: bytes) else { return }
         precondition(policy.encoded == bytes && bytes.count <= Limits.policyBytesMaximum)
-        policyBody(policy.document.body())
+        policyBody(policy.document.encodedBody())
     }
 
     /// The same property for the signed body, which mutations of the whole seldom reach.
     @Sendable static func policyBody(_ bytes: [UInt8]) {
         guard let document = try? PolicyDocument(body: bytes) else { return }
-        precondition(document.body() == bytes && document.firstInvalidField == nil && document.epoch > 0)
+        precondition(
+            document.encodedBody() == bytes && document.firstInvalidField == nil && document.epoch > 0)
         let policy = CompiledPolicy(document, head: .initial(of: document.trustDomain))
         _ = document.problems
         let subject = PolicySubject(try! WorkloadName(namespace: "default", name: "web"))
         for time in [document.issuedAt, WallTime(milliseconds: .min), WallTime(milliseconds: .max)] {
             let question = PolicyQuery(from: subject, to: subject, port: ServicePort(80, .tcp))
-            let verdict = policy.verdict(question, at: PolicyTime(time))
+            let verdict = policy.verdict(question, at: PolicyClockReadings(time))
             precondition(verdict.isAllowed == (verdict.reason == .finished))
             if let next = policy.nextTimeBoundary(after: time) { precondition(next > time) }
         }

@@ -19,7 +19,7 @@ import Workloads
         return core
     }
 
-    private func resolve(_ result: NameLookup, in core: inout SidecarCore) -> [SidecarCore.Effect] {
+    private func resolve(_ result: DNSLookupResult, in core: inout SidecarCore) -> [SidecarCore.Effect] {
         Policy.effects(&core, [Policy.query("example.org"), .lookedUp("example.org", result)])
     }
 
@@ -115,9 +115,11 @@ import Workloads
     @Test("the chain starts after the name that was asked for")
     func chain() {
         #expect(
-            NameLookup.aliases(of: "a.test.", among: ["A.test", "b.test", "C.test"]) == ["b.test", "c.test"])
-        #expect(NameLookup.aliases(of: "a.test", among: ["other.test", "a.test"]).isEmpty)
-        #expect(NameLookup.aliases(of: "db", among: ["db.corp.test"]) == ["db.corp.test"])
+            DNSLookupResult.cnameChain(of: "a.test.", in: ["A.test", "b.test", "C.test"]) == [
+                "b.test", "c.test",
+            ])
+        #expect(DNSLookupResult.cnameChain(of: "a.test", in: ["other.test", "a.test"]).isEmpty)
+        #expect(DNSLookupResult.cnameChain(of: "db", in: ["db.corp.test"]) == ["db.corp.test"])
     }
 
     @Test("the host's search list completes only listed and short names")

@@ -109,7 +109,7 @@ import Testing
         ])
     func refusals(address: String, lines: [String], says: String) throws {
         let policy = EgressPolicy(try Self.configuration(lines, Policy.node([])))
-        let denial = policy.denial(of: Endpoint(try #require(IPAddress(parsing: address)), 443))
+        let denial = policy.denialReason(for: Endpoint(try #require(IPAddress(parsing: address)), 443))
         #expect(denial.hasPrefix(says), "\(denial)")
     }
 }

@@ -37,7 +37,7 @@ import Workloads
         configuration.egress = [.init(host: "db.corp.example", port: 5432)]
         let address = IPAddress(v4: 0x0A01_0203)
         func lines() -> [String] {
-            EgressPolicy.internalAddressAdvice(configuration, host: "db.corp.example", leadsTo: [address])
+            EgressPolicy.internalAddressAdvice(configuration, host: "db.corp.example", resolvedTo: [address])
                 .map(\.fix)
         }
         #expect(lines().count == 1 && lines()[0].contains("\"10.1.2.3:5432\""))

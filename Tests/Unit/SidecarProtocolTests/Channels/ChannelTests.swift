@@ -87,8 +87,8 @@ import Testing
         var sender = ChannelSender(permitted: ["orders.*"])
         var receiver = ChannelReceiver(wanted: ["orders.*"])
         let text = [UInt8](repeating: 1, count: 100_000)
-        #expect(sender.offer(text, to: bytes("other")) == .unwanted)
-        for number in 0..<20 { _ = sender.offer(text + [UInt8(number)], to: bytes("orders.new")) }
+        #expect(sender.enqueueIfWanted(text, to: bytes("other")) == .unwanted)
+        for number in 0..<20 { _ = sender.enqueueIfWanted(text + [UInt8(number)], to: bytes("orders.new")) }
         #expect(sender.missed > 0 && sender.sent + sender.missed == 20)
         #expect(sender.waitingByteCount <= Limits.channelQueueBytesMaximum + 64)
         var heard: [UInt8] = []
@@ -97,7 +97,7 @@ import Testing
         }
         #expect(heard == (0..<UInt8(sender.sent)).map { $0 })
         #expect(receiver.received == sender.sent && receiver.missed == sender.missed)
-        #expect(sender.offer(text, to: bytes("orders.new")) == .queued)
+        #expect(sender.enqueueIfWanted(text, to: bytes("orders.new")) == .queued)
     }
 
     @Test("the longest message fits an empty queue, and one byte more is missed")
@@ -105,10 +105,10 @@ import Testing
         var sender = ChannelSender(permitted: ["*"])
         let text = [UInt8](repeating: 1, count: Limits.channelMessageBytesMaximum)
         let channel = [UInt8](repeating: 2, count: Limits.channelNameBytesMaximum)
-        #expect(sender.offer(text, to: channel) == .queued)
+        #expect(sender.enqueueIfWanted(text, to: channel) == .queued)
         while sender.takeOutput() != nil {}
-        #expect(sender.offer(text + [1], to: channel) == .missed)
-        #expect(sender.offer(text, to: channel + [2]) == .missed)
+        #expect(sender.enqueueIfWanted(text + [1], to: channel) == .missed)
+        #expect(sender.enqueueIfWanted(text, to: channel + [2]) == .missed)
     }
 
     @Test("a subscriber that says what it wants is sent nothing else")
@@ -116,9 +116,9 @@ import Testing
         var sender = ChannelSender(permitted: ["*"])
         var receiver = ChannelReceiver(wanted: ["a"])
         try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
-        #expect(sender.offer([1], to: bytes("b")) == .unwanted)
+        #expect(sender.enqueueIfWanted([1], to: bytes("b")) == .unwanted)
         #expect(receiver.setSubscribedPatterns(["a", "b"]) && !receiver.setSubscribedPatterns(["a", "b"]))
         try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
-        #expect(sender.offer([1], to: bytes("b")) == .queued)
+        #expect(sender.enqueueIfWanted([1], to: bytes("b")) == .queued)
     }
 }

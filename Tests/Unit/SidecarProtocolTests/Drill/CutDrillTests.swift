@@ -9,12 +9,12 @@ struct CutDrillTests {
     private var now = MonotonicTime(nanoseconds: 1 << 40)
 
     /// Opens the flows of one round and lets them flow.
-    private mutating func flow(_ drill: inout CutDrill, _ count: Int) throws {
+    private mutating func flow(_ drill: inout FlowCutDrill, _ count: Int) throws {
         let step = drill.nextStep(isPermitted: true, at: now)
         #expect(step == .open(count))
         for flow in 0..<UInt64(count) {
-            drill.recordOpen(flow)
-            for side in CutDrill.Side.allCases { drill.recordTransfer(1, flow: flow, at: side, now) }
+            drill.recordFlowOpened(flow)
+            for side in FlowCutDrill.Side.allCases { drill.recordTransfer(1, flow: flow, at: side, now) }
         }
         let settled = drill.nextStep(isPermitted: true, at: now)
         #expect(settled == .wait)
@@ -23,14 +23,14 @@ struct CutDrillTests {
 
     @Test("samples are the time until both ends are cut, in turn from either side")
     mutating func rounds() throws {
-        var drill = CutDrill(samples: 10, at: now)
+        var drill = FlowCutDrill(samples: 10, at: now)
         let early = drill.nextStep(isPermitted: false, at: now)
         #expect(early == .wait)
-        for (side, count) in [(CutDrill.Side.caller, 8), (.callee, 2)] {
+        for (side, count) in [(FlowCutDrill.Side.caller, 8), (.callee, 2)] {
             try flow(&drill, count)
             let withdraw = drill.nextStep(isPermitted: true, at: now)
             #expect(withdraw == .withdraw(side))
-            drill.recordWithdrawal(at: now)
+            drill.recordPermissionWithdrawal(at: now)
             for flow in 0..<UInt64(count) {
                 drill.recordCut(flow, at: side, now + .milliseconds(1))
                 drill.recordTransfer(1, flow: flow, at: side.other, now + .milliseconds(2))
@@ -51,9 +51,9 @@ struct CutDrillTests {
 
     @Test("a byte that moves at an end after its cut is counted")
     mutating func bytesAfter() throws {
-        var drill = CutDrill(samples: 1, at: now)
+        var drill = FlowCutDrill(samples: 1, at: now)
         try flow(&drill, 1)
-        drill.recordWithdrawal(at: now)
+        drill.recordPermissionWithdrawal(at: now)
         drill.recordCut(0, at: .caller, now)
         drill.recordTransfer(7, flow: 0, at: .callee, now)
         #expect(drill.bytesAfterCut == 0)
@@ -63,21 +63,21 @@ struct CutDrillTests {
 
     @Test("a step that takes longer than its time fails with its name")
     mutating func timeout() throws {
-        var drill = CutDrill(samples: 1, at: now)
+        var drill = FlowCutDrill(samples: 1, at: now)
         let never = drill.nextStep(isPermitted: false, at: now + Limits.drillTimeout)
         #expect(never == .fail("the canary flows were not permitted within 5000 ms"))
-        drill = CutDrill(samples: 1, at: now)
+        drill = FlowCutDrill(samples: 1, at: now)
         try flow(&drill, 1)
-        drill.recordWithdrawal(at: now)
+        drill.recordPermissionWithdrawal(at: now)
         let open = drill.nextStep(isPermitted: true, at: now + Limits.drillTimeout)
         #expect(open == .fail("the canary flows were not cut at both ends within 5000 ms"))
     }
 
     @Test("a flow that was refused before it moved is opened again")
     mutating func tooEarly() {
-        var drill = CutDrill(samples: 1, at: now)
+        var drill = FlowCutDrill(samples: 1, at: now)
         _ = drill.nextStep(isPermitted: true, at: now)
-        drill.recordOpen(0)
+        drill.recordFlowOpened(0)
         drill.recordCut(0, at: .caller, now)
         let step = drill.nextStep(isPermitted: true, at: now)
         #expect(step == .wait)
@@ -88,9 +88,9 @@ struct CutDrillTests {
     @Test("the sample count is clamped between 1 and the limit")
     func limits() {
         let most = Limits.drillSamplesMaximum
-        #expect(CutDrill(samples: most, at: now).wanted == most)
-        #expect(CutDrill(samples: most + 1, at: now).wanted == most)
-        #expect(CutDrill(samples: 0, at: now).wanted == 1)
+        #expect(FlowCutDrill(samples: most, at: now).wanted == most)
+        #expect(FlowCutDrill(samples: most + 1, at: now).wanted == most)
+        #expect(FlowCutDrill(samples: 0, at: now).wanted == 1)
     }
 
     @Test("figures are samples of the nearest rank")

@@ -44,7 +44,7 @@ struct LocalDomainTests {
         #expect(domain.shouldSelfRenewIssuer(at: due))
         let before = TrustFixture.now - .seconds(86_400)
         #expect(domain.shouldSelfRenewIssuer(at: before))
-        let renewed = try #require(try domain.renewed(at: before, serial: 6))
+        let renewed = try #require(try domain.renewingIssuerCertificate(at: before, serial: 6))
         #expect(!renewed.shouldSelfRenewIssuer(at: before))
         #expect(renewed.inconsistency == nil)
         #expect(renewed.issuerKey.publicKey == domain.issuerKey.publicKey)
@@ -54,7 +54,7 @@ struct LocalDomainTests {
     func needsRoot() throws {
         var domain = try domain()
         domain.rootKey = nil
-        #expect(try domain.renewed(at: TrustFixture.now, serial: 6) == nil)
+        #expect(try domain.renewingIssuerCertificate(at: TrustFixture.now, serial: 6) == nil)
     }
 
     @Test("keys and certificates that don't belong together are named")

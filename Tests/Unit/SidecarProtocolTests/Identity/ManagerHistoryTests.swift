@@ -59,9 +59,9 @@ private struct Manager {
                 unmatched: .configs)
         document.issuedAt = TrustFixture.now + .seconds(UInt64(step))
         change(&document)
-        document.becomeSuccessor(policies.policies, rulesSince: nil)
+        document.prepareAsSuccessor(of: policies.policies, rulesChangedAt: nil)
         let policy = try document.signedWithoutValidation(by: key, certificate: certificates.policy)
-        #expect(try policies.accept(policy, bundle: roots.bundle) == .adopted)
+        #expect(try policies.verifyAndStore(policy, bundle: roots.bundle) == .adopted)
     }
 
     mutating func apply(_ subject: PlacementOrder.Subject, at step: Int, clockAhead: UInt64) {
@@ -99,7 +99,7 @@ private struct Manager {
         // An offer that seemed covered counts again once the covering policy has ended.
         for _ in 0..<2 {
             for policy in other.policies.policies where policies.needsPolicy(policy.head) {
-                _ = try? policies.accept(policy, bundle: roots.bundle)
+                _ = try? policies.verifyAndStore(policy, bundle: roots.bundle)
             }
         }
         guard !hasRemoved(other) else { return }

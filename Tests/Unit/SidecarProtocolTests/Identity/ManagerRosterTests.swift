@@ -179,11 +179,11 @@ struct ManagerRosterTests {
         ) throws -> Bool {
             var manager = KnownHost(name: first.name, issuerKeyID: first.id, at: TrustFixture.now)
             manager.isHere = isHere
-            let rule = TakeoverCheck(
+            let rule = ManagerTakeoverCheck(
                 hosts: [manager], revoked: revoked, silence: .seconds(600),
                 at: TrustFixture.now + .seconds(seconds))
             return try first.bundle.applying(
-                [try host.statement(.takeover, host)], acceptsTakeover: rule.accepts)
+                [try host.statement(.takeover, host)], acceptsTakeover: rule.acceptsTakeover)
                 != first.bundle
         }
         #expect(try accepts(standby, after: 600) && !accepts(standby, after: 599))

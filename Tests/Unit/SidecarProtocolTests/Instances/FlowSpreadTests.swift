@@ -12,7 +12,7 @@ import Testing
         for caller in 0..<callers {
             var spread = TrafficSplitSequence(caller: UInt64(caller))
             for _ in 0..<flows(caller) {
-                counts[TrafficSplitSequence.position(of: spread.next(), among: weights)!] += 1
+                counts[TrafficSplitSequence.weightedIndex(of: spread.nextPoint(), weights: weights)!] += 1
             }
         }
         let all = Double(counts.reduce(0, +))
@@ -36,10 +36,10 @@ import Testing
         var spread = TrafficSplitSequence(at: 7)
         #expect(
             (0..<1_000).allSatisfy { _ in
-                TrafficSplitSequence.position(of: spread.next(), among: [0, 3, 0]) == 1
+                TrafficSplitSequence.weightedIndex(of: spread.nextPoint(), weights: [0, 3, 0]) == 1
             })
-        #expect(TrafficSplitSequence.position(of: 5, among: [0, 0]) == nil)
-        #expect(TrafficSplitSequence.position(of: .max, among: [1, 1]) == 1)
+        #expect(TrafficSplitSequence.weightedIndex(of: 5, weights: [0, 0]) == nil)
+        #expect(TrafficSplitSequence.weightedIndex(of: .max, weights: [1, 1]) == 1)
     }
 }
 

@@ -9,7 +9,7 @@ import Testing
     /// Instances that answer one flow after the other's beginning, on virtual time.
     private struct Servers {
         var now = MonotonicTime(nanoseconds: 1_000_000_000)
-        var all: [InstanceChoice.Candidate]
+        var all: [InstanceSelector.Candidate]
         var latency: [MonotonicTime.Duration]
         var chances = SeededRandom(seed: 1)
         var open: [(end: MonotonicTime, server: Int, flow: FlowHandle)] = []
@@ -38,7 +38,7 @@ import Testing
             let picked =
                 isRandom
                 ? Int.random(in: 0..<all.count, using: &chances)
-                : Int(InstanceChoice.pick(all, at: now, chances: &chances)!.link.number)
+                : Int(InstanceSelector.selectCandidate(from: all, at: now, using: &chances)!.link.number)
             last += 1
             all[picked].experience.recordFlowStart(FlowHandle(number: last), at: now)
             open.append((now + latency[picked], picked, FlowHandle(number: last)))
@@ -91,17 +91,17 @@ import Testing
     func fails() {
         var servers = Servers([1, 1, 1])
         let flow = FlowHandle(number: 1_000_000)
-        func isLeftOut() -> Bool { servers.all[0].experience.isExcluded(at: servers.now) }
+        func isLeftOut() -> Bool { servers.all[0].experience.isExcludedFromBalancing(at: servers.now) }
         for number in 1...Limits.instanceFailuresMaximum {
             #expect(!isLeftOut())
-            let isOut = servers.all[0].experience.failed(flow, "fails", at: servers.now)
+            let isOut = servers.all[0].experience.recordFailure(flow, "fails", at: servers.now)
             #expect(isOut == (number == Limits.instanceFailuresMaximum))
         }
         #expect((0..<900).allSatisfy { _ in servers.call() != 0 })
         servers.now = servers.now + Limits.instancePauseFirst
         servers.all[0].experience.recordFlowStart(flow, at: servers.now)
         #expect(isLeftOut(), "one tries it, and no other")
-        let isOutAgain = servers.all[0].experience.failed(flow, "fails", at: servers.now)
+        let isOutAgain = servers.all[0].experience.recordFailure(flow, "fails", at: servers.now)
         #expect(isOutAgain)
         servers.all[0].experience.recordFlowEnd(flow)
         servers.now = servers.now + Limits.instancePauseFirst
@@ -117,10 +117,11 @@ import Testing
         var servers = Servers([UInt64](repeating: 1, count: count))
         for index in servers.all.indices {
             for _ in 0..<3 {
-                _ = servers.all[index].experience.failed(FlowHandle(number: 9), "fails", at: servers.now)
+                _ = servers.all[index].experience.recordFailure(
+                    FlowHandle(number: 9), "fails", at: servers.now)
             }
         }
-        #expect(InstanceChoice.healthyCandidates(servers.all, at: servers.now).count == count - count / 2)
+        #expect(InstanceSelector.healthyCandidates(servers.all, at: servers.now).count == count - count / 2)
     }
 
     @Test("a version that has no healthy instance leaves its share to the others")
@@ -135,8 +136,9 @@ import Testing
         func counts() -> [Int] {
             var (spread, counts) = (TrafficSplitSequence(caller: 3), [0, 0, 0, 0])
             for _ in 0..<10_000 {
-                let picked = InstanceChoice.pick(
-                    servers.all, split: (split, spread.next()), at: servers.now, chances: &servers.chances)
+                let picked = InstanceSelector.selectCandidate(
+                    from: servers.all, split: (split, spread.nextPoint()), at: servers.now,
+                    using: &servers.chances)
                 counts[Int(picked!.link.number)] += 1
             }
             return counts
@@ -144,7 +146,7 @@ import Testing
         let before = counts()
         #expect(abs(before[0] + before[1] - 8_000) < 10 && abs(before[2] - 2_000) < 10 && before[3] == 0)
         for _ in 0..<3 {
-            _ = servers.all[2].experience.failed(FlowHandle(number: 9), "fails", at: servers.now)
+            _ = servers.all[2].experience.recordFailure(FlowHandle(number: 9), "fails", at: servers.now)
         }
         let after = counts()
         #expect(after[0] + after[1] == 10_000 && after[2] == 0)

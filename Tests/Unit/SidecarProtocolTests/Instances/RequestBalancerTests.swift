@@ -6,17 +6,17 @@ import Testing
 @Suite("The choice of an instance for each request")
 struct RequestBalancerTests {
     private static let three = (0..<3).map {
-        RequestRoute.Instance(link: LinkID(number: $0), version: "\($0)")
+        RequestRoutingTable.Instance(link: LinkID(number: $0), version: "\($0)")
     }
 
     /// Counts 300 consecutive requests by instance. `answer` gets the instance and the request's number, and returns nil to hang.
     private func counts(
-        _ route: RequestRoute = RequestRoute(instances: three),
-        _ answer: (Int, Int) -> (milliseconds: UInt64, RequestBalancer.Result)?
+        _ route: RequestRoutingTable = RequestRoutingTable(instances: three),
+        _ answer: (Int, Int) -> (milliseconds: UInt64, RequestBalancer.BalancedRequestOutcome)?
     ) -> [Int] {
         var (balancer, now, counts) = (RequestBalancer(route), MonotonicTime(nanoseconds: 0), [0, 0, 0])
         for number in 0..<300 {
-            let link = balancer.choose(at: now)!
+            let link = balancer.chooseInstance(at: now)!
             let ticket = balancer.startRequest(on: link, at: now)!
             counts[Int(link.number)] += 1
             guard let (milliseconds, result) = answer(Int(link.number), number) else { continue }
@@ -43,7 +43,7 @@ struct RequestBalancerTests {
 
     @Test("the only near instance is avoided if it is slow or hangs, but not if all instances are slow")
     func onlyNear() {
-        let route = RequestRoute(
+        let route = RequestRoutingTable(
             instances: (0..<3).map { .init(link: LinkID(number: $0), locality: $0 == 0 ? .host : .elsewhere) }
         )
         #expect(counts(route) { instance, _ in (instance == 0 ? 500 : 1, .succeeded) }[0] < 30)
@@ -60,7 +60,7 @@ struct RequestBalancerTests {
 
     @Test("the nearest instances are preferred, and a split comes before distance")
     func nearAndSplit() throws {
-        var route = RequestRoute(
+        var route = RequestRoutingTable(
             instances: Self.three.dropLast() + [
                 .init(link: LinkID(number: 2), locality: .elsewhere, version: "2")
             ])
@@ -68,7 +68,7 @@ struct RequestBalancerTests {
         route.split = try TrafficSplit(
             WorkloadName(namespace: "a", name: "b"), [.init("0", 90), .init("2", 10)],
             since: WallTime(seconds: 0))
-        let split = try counts(RequestRoute(route.item)) { _, _ in (1, .succeeded) }
+        let split = try counts(RequestRoutingTable(route.item)) { _, _ in (1, .succeeded) }
         #expect(split[1] == 0 && (28...32).contains(split[2]))
     }
 }

@@ -9,14 +9,14 @@ struct HostRestorationTests {
     func signature() {
         let own = TrustFixture.signing(1)
         let other = TrustFixture.signing(2)
-        let restoration = HostRestoration(at: TrustFixture.now, signedBy: own)
-        #expect(HostRestoration(canonical: restoration.encoded, of: own.publicKey) == restoration)
-        #expect(HostRestoration(canonical: restoration.encoded, of: other.publicKey) == nil)
+        let restoration = HostRestorationRecord(at: TrustFixture.now, signedBy: own)
+        #expect(HostRestorationRecord(canonical: restoration.encoded, of: own.publicKey) == restoration)
+        #expect(HostRestorationRecord(canonical: restoration.encoded, of: other.publicKey) == nil)
         for index in restoration.encoded.indices {
             var bytes = restoration.encoded
             bytes[index] ^= 1
-            #expect(HostRestoration(canonical: bytes, of: own.publicKey) == nil)
-            #expect(HostRestoration(canonical: Array(bytes[..<index]), of: own.publicKey) == nil)
+            #expect(HostRestorationRecord(canonical: bytes, of: own.publicKey) == nil)
+            #expect(HostRestorationRecord(canonical: Array(bytes[..<index]), of: own.publicKey) == nil)
         }
     }
 }

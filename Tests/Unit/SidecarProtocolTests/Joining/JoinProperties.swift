@@ -25,7 +25,7 @@ enum JoinProperties {
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         let answer = JoinAnswer.admitted(grant, by: "a")
         let pattern = IdentityPattern(namespace: .any, name: .any)
-        let host = HostRegister.Host(
+        let host = HostRegistry.Host(
             name: "b", key: key.publicKey, names: [pattern], joined: TrustFixture.now)
         let code = try JoinTokenTests.code([
             .name("a.example", port: 1), .endpoint(Endpoint(IPAddress(v4: 1), 2)),
@@ -34,7 +34,7 @@ enum JoinProperties {
         var known = KnownHost(
             name: "b", issuerKeyID: [UInt8](repeating: 1, count: 16), version: "1", at: TrustFixture.now)
         known.endpoints = [Endpoint(IPAddress(v4: 1), 2)]
-        _ = knownHosts.recordSighting(known)
+        _ = knownHosts.recordHostSeen(known)
         var guest = try JoinSession(
             joiningBy: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(1))
         var first = try ManagerFixture(1)
@@ -58,8 +58,8 @@ enum JoinProperties {
             CBOR.array([.unsigned(1), .bytes([1]), .bytes([2]), .bytes([3])]).encoded(),
             HostAdminReply.admitted(answer).encoded(),
             HostAdminReply.admitted(answer, isLast: true).encoded(),
-            HostAdminRequest.endInvitations.encoded(), HostRegister(hosts: [host]).encoded(),
-            try invited(host).encodedInvitations(in: "boot", at: now) ?? [],
+            HostAdminRequest.endInvitations.encoded(), HostRegistry(hosts: [host]).encoded(),
+            try invited(host).encodedInvitations(bootID: "boot", at: now) ?? [],
             SavedInvitation.encoded([
                 SavedInvitation(
                     JoinTokenTests.secret, until: InvitationExpiry(now.monotonic, in: "boot", at: now))
@@ -119,29 +119,30 @@ enum JoinProperties {
     }
 
     @Sendable private static func register(_ bytes: [UInt8]) {
-        guard let register = try? HostRegister(canonical: bytes) else { return }
-        precondition((try? HostRegister(canonical: register.encoded()))?.hosts == register.hosts)
+        guard let register = try? HostRegistry(canonical: bytes) else { return }
+        precondition((try? HostRegistry(canonical: register.encoded()))?.hosts == register.hosts)
     }
 
     private static let now = Now(monotonic: MonotonicTime(nanoseconds: 9), wall: TrustFixture.now)
 
-    private static func invited(_ host: HostRegister.Host) throws -> HostRegister {
-        var register = HostRegister()
+    private static func invited(_ host: HostRegistry.Host) throws -> HostRegistry {
+        var register = HostRegistry()
         let secret = JoinTokenTests.secret
-        try register.invite(
-            SHA256.hash(secret.proof), toRun: host.names, places: 2, for: .seconds(9), at: now.monotonic)
+        try register.addInvitation(
+            SHA256.hash(secret.proof), allowedWorkloads: host.names, hostLimit: 2, for: .seconds(9),
+            at: now.monotonic)
         let spec = IssuerCertificateRequest(host: host.name, issuerKey: host.key)
-        _ = try register.admit(spec, by: secret.proof, besides: "a", at: now)
+        _ = try register.admitHost(spec, proof: secret.proof, ownName: "a", at: now)
         return register
     }
 
     @Sendable private static func invitations(_ bytes: [UInt8]) {
-        var register = HostRegister()
-        guard (try? register.load(invitations: bytes, in: "boot", at: now)) != nil else { return }
-        guard let again = register.encodedInvitations(in: "boot", at: now) else { return }
-        var next = HostRegister()
-        precondition((try? next.load(invitations: again, in: "boot", at: now)) != nil)
-        precondition(next.encodedInvitations(in: "boot", at: now) == again)
+        var register = HostRegistry()
+        guard (try? register.loadInvitations(bytes, bootID: "boot", at: now)) != nil else { return }
+        guard let again = register.encodedInvitations(bootID: "boot", at: now) else { return }
+        var next = HostRegistry()
+        precondition((try? next.loadInvitations(again, bootID: "boot", at: now)) != nil)
+        precondition(next.encodedInvitations(bootID: "boot", at: now) == again)
     }
 
     @Sendable private static func secrets(_ bytes: [UInt8]) {

@@ -13,8 +13,8 @@ struct JoinTokenTests {
         JoinToken(addresses: addresses, bundle: try TrustFixture().bundle, secret: secret)
     }
 
-    private func error(of text: String) -> InvitationTextError? {
-        do throws(InvitationTextError) { _ = try JoinToken(typed: text) } catch { return error }
+    private func error(of text: String) -> JoinTokenTextError? {
+        do throws(JoinTokenTextError) { _ = try JoinToken(typed: text) } catch { return error }
         return nil
     }
 
@@ -30,8 +30,8 @@ struct JoinTokenTests {
             let code = try Self.code(places)
             let read = try JoinToken(typed: code.text)
             #expect(read == code && read.addresses == places && read.secret == Self.secret)
-            #expect(read.matchesBundle(try TrustFixture().bundle))
-            #expect(!read.matchesBundle(try TrustFixture(seed: 1).bundle))
+            #expect(read.matchesTrustBundle(try TrustFixture().bundle))
+            #expect(!read.matchesTrustBundle(try TrustFixture(seed: 1).bundle))
         }
         #expect(try Self.code(Array(repeating: Self.lan, count: 4)).addresses.count == 3)
         #expect(try Self.code().text.count == 71)

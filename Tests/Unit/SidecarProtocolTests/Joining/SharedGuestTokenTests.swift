@@ -16,7 +16,7 @@ struct SharedGuestTokenTests {
     private func token(by manager: ManagerFixture, toRun name: String = "web", padding: Int = 0) throws
         -> SharedGuestToken
     {
-        var register = GuestRegister()
+        var register = GuestTokenRegistry()
         try register.addToken(
             SHA256.hash(secret.proof),
             toRun: [IdentityPattern(parsing: name, namespace: "shop", trustDomain: nil)],
@@ -41,7 +41,7 @@ struct SharedGuestTokenTests {
             -> JoinRefusal?
         {
             do throws(JoinRefusal) {
-                _ = try token.check(
+                _ = try token.validateGuestRequest(
                     request, in: a.bundle.roster, isRevoked: revoked.contains, at: time ?? now)
                 return nil
             } catch { return error }
@@ -83,16 +83,16 @@ struct SharedGuestTokenTests {
         var host = KnownHost(name: "a", issuerKeyID: [1], endpoints: [endpoint], at: now)
         host.sharesGuestTokens = true
         func problem(_ hosts: [KnownHost], revoked: Set<[UInt8]> = [], after seconds: UInt64 = 0)
-            -> GuestTokenReview.Problem?
+            -> GuestTokenHealthCheck.Problem?
         {
-            var review = GuestTokenReview(
+            var review = GuestTokenHealthCheck(
                 next.bundle, hosts: hosts, revoked: revoked, at: now + .seconds(seconds))
-            return review.problem(of: token)
+            return review.mostUrgentProblem(of: token)
         }
         #expect(problem([host]) == nil && problem([], revoked: [token.terms.id]) == nil)
         #expect(problem([]) == .addressesGone && problem([host], revoked: [[1]]) == .addressesGone)
         #expect([901, 1_000, 90_000].map { problem([host], after: $0) } == [.expiresSoon, .expired, nil])
-        var found: [GuestTokenReview.Problem?] = []
+        var found: [GuestTokenHealthCheck.Problem?] = []
         for number in UInt8(3)...14 {
             try next.sign(.removal, manager)
             manager = try next.admit(number)

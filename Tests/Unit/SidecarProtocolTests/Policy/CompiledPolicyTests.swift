@@ -7,7 +7,7 @@ import Workloads
 
 @Suite struct CompiledPolicyTests {
     let fixture: PolicyFixture
-    let now = PolicyTime(TrustFixture.now)
+    let now = PolicyClockReadings(TrustFixture.now)
 
     init() throws { fixture = try PolicyFixture() }
 
@@ -16,7 +16,8 @@ import Workloads
     }
 
     func verdict(
-        _ rules: [PolicyRule], _ question: PolicyQuery, unmatched: PolicyDocument.Unmatched = .configs
+        _ rules: [PolicyRule], _ question: PolicyQuery,
+        unmatched: PolicyDocument.UnmatchedFlowAction = .configs
     ) -> String {
         let verdict = compile(fixture.document(rules, unmatched: unmatched)).verdict(question, at: now)
         return "\(verdict.isAllowed) \(verdict.rule ?? "-")"
@@ -153,7 +154,7 @@ import Workloads
         func reason(_ to: String, _ clock: UInt64, _ steady: UInt64) -> CloseReason {
             policy.verdict(
                 PolicyFixture.question("a", to, 1),
-                at: PolicyTime(
+                at: PolicyClockReadings(
                     clock: now.clock + .seconds(clock), steady: now.clock + .seconds(steady))
             ).reason
         }
@@ -174,7 +175,8 @@ import Workloads
         let policy = compile(document)
         func isAllowed(_ minutes: UInt64) -> Bool {
             policy.verdict(
-                PolicyFixture.question("a", "b", 1), at: PolicyTime(midnight + .seconds(minutes * 60))
+                PolicyFixture.question("a", "b", 1),
+                at: PolicyClockReadings(midnight + .seconds(minutes * 60))
             ).isAllowed
         }
         #expect(!isAllowed(0) && !isAllowed(359) && isAllowed(360) && isAllowed(1319) && !isAllowed(1320))

@@ -22,60 +22,65 @@ import Testing
     }
 
     func beacon(_ time: WallTime, by key: SigningKeyPair? = nil) -> [UInt8] {
-        FreshnessBeacon.signed(of: fixture.trust.bundle.id, at: time, by: key ?? keys)
+        FreshnessBeacon.signedBeaconBytes(of: fixture.trust.bundle.id, at: time, by: key ?? keys)
     }
 
     @Test("a beacon counts for the lease from its issue, and no repetition prolongs it")
     mutating func lease() throws {
         #expect(!freshness.isFresh(at: start.monotonic))
         let first = beacon(start.wall)
-        #expect(try freshness.accept(first, for: document, at: at(10)))
+        #expect(try freshness.verifyAndRecordBeacon(first, for: document, at: at(10)))
         #expect(freshness.isFresh(at: at(29).monotonic) && !freshness.isFresh(at: at(30).monotonic))
-        #expect(throws: PolicyError.repeatedBeacon) { try freshness.accept(first, for: document, at: at(11)) }
-        #expect(try freshness.accept(beacon(at(12).wall), for: document, at: at(12)))
+        #expect(throws: PolicyError.repeatedBeacon) {
+            try freshness.verifyAndRecordBeacon(first, for: document, at: at(11))
+        }
+        #expect(try freshness.verifyAndRecordBeacon(beacon(at(12).wall), for: document, at: at(12)))
         #expect(freshness.isFresh(at: at(41).monotonic) && !freshness.isFresh(at: at(42).monotonic))
     }
 
     @Test("a beacon that is stale, from the future, foreign or forged is refused")
     mutating func refusals() throws {
         #expect(throws: PolicyError.staleBeacon(milliseconds: 0)) {
-            try freshness.accept(beacon(start.wall), for: document, at: at(30))
+            try freshness.verifyAndRecordBeacon(beacon(start.wall), for: document, at: at(30))
         }
         #expect(throws: PolicyError.notYetIssued(milliseconds: 1)) {
-            try freshness.accept(
+            try freshness.verifyAndRecordBeacon(
                 beacon(start.wall + .milliseconds(30_001)), for: document, at: start)
         }
         let other = TrustFixture.signing(0x61)
         #expect(throws: PolicyError.unknownFreshnessKey(keyID: other.publicKey.keyID)) {
-            try freshness.accept(beacon(start.wall, by: other), for: document, at: start)
+            try freshness.verifyAndRecordBeacon(beacon(start.wall, by: other), for: document, at: start)
         }
         var forged = beacon(start.wall)
         forged[forged.count - 1] ^= 1
-        #expect(throws: PolicyError.badSignature) { try freshness.accept(forged, for: document, at: start) }
+        #expect(throws: PolicyError.badSignature) {
+            try freshness.verifyAndRecordBeacon(forged, for: document, at: start)
+        }
         let domain = TrustDomainID([UInt8](repeating: 2, count: 32))!
         #expect(throws: PolicyError.wrongDomain(domain, expected: fixture.trust.bundle.id)) {
-            try freshness.accept(
-                FreshnessBeacon.signed(of: domain, at: start.wall, by: keys), for: document, at: start)
+            try freshness.verifyAndRecordBeacon(
+                FreshnessBeacon.signedBeaconBytes(of: domain, at: start.wall, by: keys), for: document,
+                at: start)
         }
         #expect(!freshness.isFresh(at: start.monotonic))
     }
 
     @Test("a clock set back makes no old beacon count again")
     mutating func clockSetBack() throws {
-        #expect(try freshness.accept(beacon(start.wall), for: document, at: start))
+        #expect(try freshness.verifyAndRecordBeacon(beacon(start.wall), for: document, at: start))
         let later = Now(monotonic: at(60).monotonic, wall: start.wall)
         #expect(throws: PolicyError.repeatedBeacon) {
-            try freshness.accept(beacon(start.wall), for: document, at: later)
+            try freshness.verifyAndRecordBeacon(beacon(start.wall), for: document, at: later)
         }
         #expect(!freshness.isFresh(at: later.monotonic))
     }
 
     @Test("a key's beacons stop counting when the policy no longer names the key")
     mutating func keysChange() throws {
-        #expect(try freshness.accept(beacon(start.wall), for: document, at: start))
-        freshness.retainKeys(only: [keys.publicKey])
+        #expect(try freshness.verifyAndRecordBeacon(beacon(start.wall), for: document, at: start))
+        freshness.removeStateOfKeys(notIn: [keys.publicKey])
         #expect(freshness.isFresh(at: start.monotonic))
-        freshness.retainKeys(only: [])
+        freshness.removeStateOfKeys(notIn: [])
         #expect(!freshness.isFresh(at: start.monotonic))
     }
 

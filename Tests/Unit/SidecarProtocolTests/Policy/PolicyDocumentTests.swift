@@ -26,7 +26,7 @@ import Workloads
     @Test("an unknown even field above 64 is kept, an odd one and one of a rule refuse the policy")
     func growth() throws {
         func changed(_ change: (inout CBORFields) -> Void) throws -> SignedPolicy {
-            var fields = try CBORFields(CBOR(canonical: fixture.full().body()), of: "policy")
+            var fields = try CBORFields(CBOR(canonical: fixture.full().encodedBody()), of: "policy")
             change(&fields)
             let signed = SignedBytes(body: fields.item.encoded(), context: .policy, signedBy: fixture.keys)
             return try SignedPolicy(

@@ -17,7 +17,9 @@ import Testing
 
     func exchange(holding policy: SignedPolicy? = nil) -> Exchange {
         var exchange = Exchange(domain: fixture.trust.bundle.id)
-        if let policy { _ = exchange.receive(policy.encoded, from: nil, bundle: fixture.trust.bundle) }
+        if let policy {
+            _ = exchange.receiveCompletePolicy(policy.encoded, from: nil, bundle: fixture.trust.bundle)
+        }
         return exchange
     }
 
@@ -63,14 +65,14 @@ import Testing
         let policy = try fixture.large()
         var giver = exchange(holding: policy)
         var asker = exchange()
-        let first = asker.handleHead(policy.head, from: 1, at: start.monotonic)
+        let first = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
         #expect(messages(first) == [.request(policy.head, offset: 0)])
         let result = converse(&asker, &giver, first)
         let parts = (policy.encoded.count + 4_095) / 4_096
         #expect(parts > 30 && result.requests == (parts + 7) / 8)
         #expect(asker.store.current == policy && !asker.isFetching)
         #expect(result.events.count == 1)
-        #expect(asker.handleHead(policy.head, from: 2, at: start.monotonic).isEmpty)
+        #expect(asker.handlePeerPolicyHead(policy.head, from: 2, at: start.monotonic).isEmpty)
     }
 
     @Test("a large policy is read aside: nothing else is fetched meanwhile, and its peer may go")
@@ -79,18 +81,19 @@ import Testing
         let later = try fixture.sign(fixture.document(epoch: 9))
         var giver = exchange(holding: policy)
         var asker = Exchange(domain: fixture.trust.bundle.id, readsAside: true)
-        let result = converse(&asker, &giver, asker.handleHead(policy.head, from: 1, at: start.monotonic))
+        let result = converse(
+            &asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         guard case .toBeRead(let bytes, let head)? = result.events.first, result.events.count == 1 else {
             Issue.record("\(result.events)")
             return
         }
         #expect(bytes == policy.encoded && head == policy.head)
         #expect(asker.isFetching && asker.nextDeadline == nil && asker.store.current == nil)
-        #expect(asker.handleHead(later.head, from: 2, at: start.monotonic).isEmpty)
-        #expect(asker.handleHead(later.head, from: 1, at: start.monotonic).isEmpty)
+        #expect(asker.handlePeerPolicyHead(later.head, from: 2, at: start.monotonic).isEmpty)
+        #expect(asker.handlePeerPolicyHead(later.head, from: 1, at: start.monotonic).isEmpty)
         #expect(
             asker.removePeer(1, at: start.monotonic).isEmpty
-                && asker.handleDeadline(at: at(1_000).monotonic).isEmpty)
+                && asker.handleFetchTimeout(at: at(1_000).monotonic).isEmpty)
 
         let bundle = fixture.trust.bundle
         let read = try ParsedPolicy(canonical: bytes)
@@ -111,12 +114,12 @@ import Testing
         let policy = try fixture.large()
         var giver = exchange(holding: policy)
         var asker = Exchange(domain: fixture.trust.bundle.id, readsAside: true)
-        _ = converse(&asker, &giver, asker.handleHead(policy.head, from: 1, at: start.monotonic))
+        _ = converse(&asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         let events = asker.finishParsing(
             .failure(.invalid(field: "mode")), as: policy.head, bundle: fixture.trust.bundle,
             at: start.monotonic)
         #expect(errors(events) == [.invalid(field: "mode")] && !asker.isFetching)
-        #expect(asker.handleHead(policy.head, from: 2, at: start.monotonic).isEmpty)
+        #expect(asker.handlePeerPolicyHead(policy.head, from: 2, at: start.monotonic).isEmpty)
     }
 
     @Test("a beacon comes behind the policy that names its key")
@@ -125,13 +128,13 @@ import Testing
         document.freshnessKeys = [TrustFixture.signing(0x60).publicKey]
         let policy = try fixture.sign(document)
         var giver = exchange(holding: policy)
-        let beacon = FreshnessBeacon.signed(
+        let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: start.wall, by: TrustFixture.signing(0x60))
         #expect(giver.receive(beacon: beacon, from: nil, at: start).count == 1)
         #expect(giver.receive(beacon: beacon, from: nil, at: start).isEmpty)
         var asker = exchange()
         #expect(asker.receive(beacon: beacon, from: nil, at: start).isEmpty)
-        _ = converse(&asker, &giver, asker.handleHead(policy.head, from: 1, at: start.monotonic))
+        _ = converse(&asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         #expect(asker.freshness.until == start.monotonic + Limits.lease)
     }
 
@@ -141,11 +144,11 @@ import Testing
         document.freshnessKeys = [TrustFixture.signing(0x60).publicKey]
         let policy = try fixture.sign(document)
         var giver = exchange(holding: policy)
-        let beacon = FreshnessBeacon.signed(
+        let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: start.wall, by: TrustFixture.signing(0x60))
         _ = giver.receive(beacon: beacon, from: nil, at: start)
         var asker = Exchange(domain: fixture.trust.bundle.id, readsAside: true)
-        _ = converse(&asker, &giver, asker.handleHead(policy.head, from: 1, at: start.monotonic))
+        _ = converse(&asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         #expect(asker.isParsing && asker.freshness.until == nil)
         #expect(asker.verifyDeferredBeacon(at: start).isEmpty)
         _ = asker.finishParsing(
@@ -160,8 +163,8 @@ import Testing
         let first = try fixture.sign(fixture.document(epoch: 1))
         let second = try fixture.sign(fixture.document(epoch: 2))
         var asker = exchange()
-        _ = asker.handleHead(second.head, from: 1, at: start.monotonic)
-        #expect(asker.handleHead(second.head, from: 2, at: start.monotonic).isEmpty)
+        _ = asker.handlePeerPolicyHead(second.head, from: 1, at: start.monotonic)
+        #expect(asker.handlePeerPolicyHead(second.head, from: 2, at: start.monotonic).isEmpty)
         let bytes = first.encoded
         let events = say(
             .part(PolicyPart(head: second.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
@@ -176,40 +179,40 @@ import Testing
         let forged = try fixture.document().signedWithoutValidation(
             by: TrustFixture.signing(0x51), certificate: fixture.certificate)
         var asker = exchange()
-        _ = asker.handleHead(forged.head, from: 1, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(forged.head, from: 1, at: start.monotonic)
         let bytes = forged.encoded
         let events = say(
             .part(PolicyPart(head: forged.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
             to: &asker)
         #expect(errors(events) == [.badSignature])
         #expect(asker.store.current == nil)
-        #expect(asker.handleHead(forged.head, from: 1, at: start.monotonic).isEmpty)
+        #expect(asker.handlePeerPolicyHead(forged.head, from: 1, at: start.monotonic).isEmpty)
     }
 
     @Test("a peer that doesn't answer within two seconds is skipped for the next peer")
     func silence() throws {
         let policy = try fixture.large()
         var asker = exchange()
-        _ = asker.handleHead(policy.head, from: 1, at: start.monotonic)
-        _ = asker.handleHead(policy.head, from: 2, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(policy.head, from: 2, at: start.monotonic)
         #expect(asker.nextDeadline == at(2).monotonic)
-        #expect(asker.handleDeadline(at: at(1).monotonic).isEmpty)
-        let events = asker.handleDeadline(at: at(2).monotonic)
+        #expect(asker.handleFetchTimeout(at: at(1).monotonic).isEmpty)
+        let events = asker.handleFetchTimeout(at: at(2).monotonic)
         guard case .send(2, .request(policy.head, offset: 0))? = events.first else {
             Issue.record("the second peer wasn't asked: \(events)")
             return
         }
-        _ = asker.handleDeadline(at: at(4).monotonic)
+        _ = asker.handleFetchTimeout(at: at(4).monotonic)
         #expect(asker.nextDeadline == nil)
         // Stated again, it is asked again.
-        #expect(messages(asker.handleHead(policy.head, from: 1, at: at(4).monotonic)).count == 1)
+        #expect(messages(asker.handlePeerPolicyHead(policy.head, from: 1, at: at(4).monotonic)).count == 1)
     }
 
     @Test("a fetch from a peer that trickles bytes is abandoned after twenty seconds")
     func drops() throws {
         let policy = try fixture.large()
         var asker = exchange()
-        _ = asker.handleHead(policy.head, from: 1, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
         let total = UInt32(policy.encoded.count)
         for index in 0..<UInt32(160) {
             let part = PolicyPart(
@@ -217,7 +220,7 @@ import Testing
             _ = say(.part(part), to: &asker, at: at(UInt64(index) / 8))
         }
         #expect(asker.isFetching && asker.nextDeadline == at(20).monotonic)
-        _ = asker.handleDeadline(at: at(20).monotonic)
+        _ = asker.handleFetchTimeout(at: at(20).monotonic)
         #expect(!asker.isFetching)
     }
 
@@ -228,7 +231,7 @@ import Testing
         var giver = exchange(holding: second)
         #expect(messages(say(.request(first.head, offset: 0), to: &giver)) == [.head(second.head)])
         var asker = exchange()
-        _ = asker.handleHead(first.head, from: 1, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(first.head, from: 1, at: start.monotonic)
         #expect(messages(say(.head(second.head), to: &asker)) == [.request(second.head, offset: 0)])
     }
 
@@ -238,7 +241,7 @@ import Testing
         var asker = exchange()
         let part = PolicyPart(head: policy.head, offset: 0, total: 100, bytes: [1])
         #expect(say(.part(part), to: &asker).isEmpty)
-        _ = asker.handleHead(policy.head, from: 1, at: start.monotonic)
+        _ = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
         #expect(say(.part(part), to: &asker, from: 2).isEmpty)
         #expect(say(.part(part), to: &asker).isEmpty)
         // The same again, and one of another length, lie at the wrong place.

@@ -25,7 +25,7 @@ struct PolicyFixture {
 
     func document(
         epoch: UInt64 = 1, _ rules: [PolicyRule] = [], mode: PolicyDocument.Mode = .enforce,
-        unmatched: PolicyDocument.Unmatched = .configs
+        unmatched: PolicyDocument.UnmatchedFlowAction = .configs
     ) -> PolicyDocument {
         var document = PolicyDocument(
             trustDomain: trust.bundle.id, epoch: epoch, issuedAt: TrustFixture.now, mode: mode,
@@ -57,8 +57,8 @@ struct PolicyFixture {
         ports: [UInt16]? = nil
     ) -> PolicyRule {
         var rule = PolicyRule(
-            action, name: name, from: PolicyRule.Party([pattern(from)]),
-            to: PolicyRule.Party([pattern(to)]))
+            action, name: name, from: PolicyRule.WorkloadMatcher([pattern(from)]),
+            to: PolicyRule.WorkloadMatcher([pattern(to)]))
         rule.ports = ports
         return rule
     }
@@ -89,7 +89,7 @@ struct PolicyFixture {
         rule.to.believesOwnWord = true
         rule.protocol = .udp
         rule.topics = ["svc/default/web"]
-        rule.window = PolicyRule.Window(
+        rule.window = PolicyRule.TimeWindow(
             notBefore: TrustFixture.now, notAfter: TrustFixture.now + .seconds(60),
             daily: .init(start: 1320, end: 360))
         document.rules = [rule, PolicyFixture.rule(.allow, "web", to: "web")]

@@ -32,9 +32,9 @@ import Testing
             document.locks.removeAll { $0.until <= document.issuedAt }
             if let file { document.rules = file }
             change(&document)
-            document.becomeSuccessor(store.policies, rulesSince: file == nil ? nil : now)
+            document.prepareAsSuccessor(of: store.policies, rulesChangedAt: file == nil ? nil : now)
             let policy = try document.signedWithoutValidation(by: keys, certificate: certificate)
-            let change = try store.accept(policy, bundle: trust.bundle)
+            let change = try store.verifyAndStore(policy, bundle: trust.bundle)
             #expect(change == .adopted, "one's own next policy is the highest")
             return policy
         }
@@ -52,7 +52,7 @@ import Testing
     private func meet(_ signers: inout [Signer], _ one: Int, _ other: Int) throws {
         for (from, to) in [(one, other), (other, one)] {
             for policy in signers[from].store.policies where signers[to].store.needsPolicy(policy.head) {
-                _ = try signers[to].store.accept(policy, bundle: trust.bundle)
+                _ = try signers[to].store.verifyAndStore(policy, bundle: trust.bundle)
             }
         }
     }
@@ -137,11 +137,11 @@ import Testing
             $0.revocations.append(PolicyRevocation(.issuer(keyID: keyID), reason: "host b"))
         }
         #expect(throws: PolicyError.revokedKey(keyID: keyID)) {
-            try hosts[0].store.accept(stray, bundle: trust.bundle)
+            try hosts[0].store.verifyAndStore(stray, bundle: trust.bundle)
         }
         var third = PolicyStore(domain: trust.bundle.id)
-        _ = try third.accept(stray, bundle: trust.bundle)
-        #expect(try third.accept(removal, bundle: trust.bundle) == .adopted)
+        _ = try third.verifyAndStore(stray, bundle: trust.bundle)
+        #expect(try third.verifyAndStore(removal, bundle: trust.bundle) == .adopted)
         #expect(third.policies == [removal])
     }
 
@@ -159,11 +159,11 @@ import Testing
         #expect(certificate.contents.hostKeyID == issuer)
         var document = try #require(PolicyDocument.merged(hosts[0].store.policies))
         document.revocations = []
-        document.becomeSuccessor(hosts[0].store.policies, rulesSince: nil)
+        document.prepareAsSuccessor(of: hosts[0].store.policies, rulesChangedAt: nil)
         let forged = try document.signedWithoutValidation(
             by: TrustFixture.signing(0x22), certificate: certificate)
         #expect(throws: PolicyError.revokedKey(keyID: issuer)) {
-            try hosts[0].store.accept(forged, bundle: trust.bundle)
+            try hosts[0].store.verifyAndStore(forged, bundle: trust.bundle)
         }
     }
 
@@ -192,7 +192,7 @@ import Testing
         document.locks = [Self.lock("b")]
         let later = try document.signedWithoutValidation(by: hosts[1].keys, certificate: hosts[1].certificate)
         #expect(!later.document.hasLedger)
-        #expect(try hosts[0].store.accept(later, bundle: trust.bundle) == .adopted)
+        #expect(try hosts[0].store.verifyAndStore(later, bundle: trust.bundle) == .adopted)
         #expect(hosts[0].store.policies == [later])
         let next = try hosts[0].sign(trust, at: TrustFixture.now)
         #expect(next.document.locks == [Self.lock("b")])
@@ -246,7 +246,7 @@ import Testing
         #expect(Set(next.document.revocations) == Set(revocations), "seed \(seed)")
         #expect(Set(next.document.locks) == Set(locks), "seed \(seed)")
         for index in hosts.indices where hosts[index].store.needsPolicy(next.head) {
-            _ = try hosts[index].store.accept(next, bundle: trust.bundle)
+            _ = try hosts[index].store.verifyAndStore(next, bundle: trust.bundle)
         }
         #expect(hosts.allSatisfy { $0.store.policies == [next] }, "seed \(seed)")
     }

@@ -11,8 +11,8 @@ import Testing
         store = PolicyStore(domain: fixture.trust.bundle.id)
     }
 
-    mutating func take(_ document: PolicyDocument) throws -> PolicyStore.Change {
-        try store.accept(try fixture.sign(document), bundle: fixture.trust.bundle)
+    mutating func take(_ document: PolicyDocument) throws -> PolicyStore.PolicyAcceptResult {
+        try store.verifyAndStore(try fixture.sign(document), bundle: fixture.trust.bundle)
     }
 
     @Test("a higher epoch replaces a lower one, and never the other way round")

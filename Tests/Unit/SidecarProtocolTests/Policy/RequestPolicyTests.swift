@@ -6,7 +6,7 @@ import Workloads
 
 @Suite("Request rules in the policy")
 struct RequestPolicyTests {
-    private let time = PolicyTime(TrustFixture.now)
+    private let time = PolicyClockReadings(TrustFixture.now)
 
     private func rule(_ action: PolicyRule.Action, _ request: String, from: String = "*/*") throws
         -> PolicyRule
@@ -18,7 +18,7 @@ struct RequestPolicyTests {
 
     private func policy(
         _ rules: [PolicyRule], _ mode: PolicyDocument.Mode = .enforce,
-        unmatched: PolicyDocument.Unmatched = .deny
+        unmatched: PolicyDocument.UnmatchedFlowAction = .deny
     ) throws -> CompiledPolicy {
         var document = try PolicyFixture().document(mode: mode, unmatched: unmatched)
         document.allRules = rules
@@ -28,15 +28,16 @@ struct RequestPolicyTests {
     private func flow(from caller: PolicySubject = PolicyFixture.subject("web"), isInspected: Bool? = true)
         -> PolicyQuery
     {
-        .flow(from: caller, to: PolicyFixture.subject("api"), ServicePort(80, .tcp), isInspected: isInspected)
+        .forFlow(
+            from: caller, to: PolicyFixture.subject("api"), ServicePort(80, .tcp), isInspected: isInspected)
     }
 
     private func decide(_ policy: CompiledPolicy, _ path: String, _ question: PolicyQuery? = nil)
         -> RequestDecision
     {
         let restrictions = [policy.requestRestriction(question ?? flow(), at: time)].compactMap { $0 }
-        return RequestGrant(caller: "a/b", rules: nil, restrictions: restrictions).decide(
-            "GET", Array(path.utf8))
+        return HTTPRequestPermissions(caller: "a/b", rules: nil, restrictions: restrictions).authorizeRequest(
+            method: "GET", target: Array(path.utf8))
     }
 
     @Test("a port whose requests can't be seen is closed by a deny, and not opened by an allow")

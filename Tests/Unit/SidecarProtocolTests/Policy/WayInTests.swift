@@ -68,7 +68,7 @@ struct WayInTests {
         return bindsTwice || !places.contains { $0 != place && Self.addsUp(place, $0, on: way) }
     }
 
-    private func grant(_ places: Set<Place>, _ row: Row, isMarked: Bool) throws -> RequestGrant {
+    private func grant(_ places: Set<Place>, _ row: Row, isMarked: Bool) throws -> HTTPRequestPermissions {
         func pattern(_ text: String) throws -> IdentityPattern {
             try IdentityPattern(parsing: text, namespace: "shop", trustDomain: nil)
         }
@@ -127,7 +127,7 @@ struct WayInTests {
         var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
         #expect(IngressRoute(of: opener, to: Self.api, by: line) == .forwarder)
-        #expect(PolicyQuery.outsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
+        #expect(PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
     }
 
     @Test("one rule, and any two, bind exactly the clients that they name", arguments: IngressRoute.allCases)
@@ -141,7 +141,7 @@ struct WayInTests {
         #expect(IngressRoute(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         if row.hasLine {
             let asksPolicy: Bool =
-                PolicyQuery.outsideClients(line, of: opener, PolicySubject(row.caller)) != nil
+                PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(row.caller)) != nil
             #expect(
                 asksPolicy == way.isOutside, "the policy's rules for whole connections of outside clients")
         }
@@ -153,7 +153,7 @@ struct WayInTests {
                 for place in Place.allCases {
                     let expected: Bool =
                         places.contains(place) && isRefused(by: place, among: places, way, row)
-                    let decision = grant.decide("GET", Array("/\(place)".utf8))
+                    let decision = grant.authorizeRequest(method: "GET", target: Array("/\(place)".utf8))
                     let found: Bool = if case .refused = decision { true } else { false }
                     #expect(found == expected, "/\(place) under \(first) and \(second): \(decision)")
                 }

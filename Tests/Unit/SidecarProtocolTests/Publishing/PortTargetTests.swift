@@ -28,7 +28,8 @@ import Workloads
     }
 
     private func end(
-        _ configuration: WorkloadConfiguration, _ rules: [PolicyRule], _ unmatched: PolicyDocument.Unmatched
+        _ configuration: WorkloadConfiguration, _ rules: [PolicyRule],
+        _ unmatched: PolicyDocument.UnmatchedFlowAction
     ) -> DecisionPreview.SidecarInputs {
         let document = fixture.document(rules, unmatched: unmatched)
         let policy = CompiledPolicy(document, head: PolicyFixture.head)
@@ -72,8 +73,8 @@ import Workloads
             callee.policy = CompiledPolicy(document, head: PolicyFixture.head)
             return own.serves.filter {
                 DecisionPreview.allowedRequests(callee, from: PolicySubject(caller), port: $0, at: now)
-                    .decide(
-                        "GET", Array("/a".utf8)) == .allowed(rule: "any")
+                    .authorizeRequest(
+                        method: "GET", target: Array("/a".utf8)) == .allowed(rule: "any")
             }.map(\.port)
         }
         let peer = try WorkloadName(namespace: "shop", name: "web")
@@ -102,10 +103,12 @@ import Workloads
     func entry(form: Int) {
         let portRelay = [portRelay, portRelay.withoutRelayProgram, gateway][form]
         func isAllowed(
-            _ rules: PolicyRule..., unmatched: PolicyDocument.Unmatched = .configs, index: Int = 0
+            _ rules: PolicyRule..., unmatched: PolicyDocument.UnmatchedFlowAction = .configs, index: Int = 0
         ) -> Bool {
-            DecisionPreview.outsideClientDecision(end(portRelay, rules, unmatched), by: index, at: now)
-                .isAllowed
+            DecisionPreview.outsideClientDecision(
+                end(portRelay, rules, unmatched), publishIndex: index, at: now
+            )
+            .isAllowed
         }
         #expect(isAllowed())
         #expect(!isAllowed(PolicyFixture.rule(.deny, from: "outside/*", to: "*/vault")))
@@ -132,16 +135,17 @@ import Workloads
         own.serves = [ServicePort(8080, .tcp)]
         own.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
         func isAllowed(
-            _ caller: WorkloadConfiguration, _ rule: PolicyRule, _ unmatched: PolicyDocument.Unmatched
+            _ caller: WorkloadConfiguration, _ rule: PolicyRule,
+            _ unmatched: PolicyDocument.UnmatchedFlowAction
         ) -> [Bool] {
             let from = end(caller, [rule], unmatched)
             let to = end(own, [rule], unmatched)
             let port = ServicePort(8080, .tcp)
             return [
-                DecisionPreview.callerDecision(from, calls: vault, knownAs: to, port: port, at: now)
+                DecisionPreview.callerDecision(from, callee: vault, calleeInputs: to, port: port, at: now)
                     .isAllowed,
                 DecisionPreview.calleeDecision(
-                    to, isCalledBy: caller.workload, knownAs: from, port: port, at: now
+                    to, caller: caller.workload, callerInputs: from, port: port, at: now
                 )
                 .isAllowed,
             ]

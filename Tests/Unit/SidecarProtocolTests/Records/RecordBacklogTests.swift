@@ -17,12 +17,12 @@ struct RecordBacklogTests {
             bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: nil)
     }
 
-    private func append(_ second: Int64, _ backlog: inout RecordBacklog) -> Bool {
+    private func append(_ second: Int64, _ backlog: inout FlowRecordWriteQueue) -> Bool {
         backlog.append(record(second))
     }
 
-    private func filled(_ count: Int) -> RecordBacklog {
-        var backlog = RecordBacklog(room: room)
+    private func filled(_ count: Int) -> FlowRecordWriteQueue {
+        var backlog = FlowRecordWriteQueue(room: room)
         for second in 0..<count { #expect(append(Int64(second), &backlog) == true) }
         return backlog
     }
@@ -33,7 +33,7 @@ struct RecordBacklogTests {
         #expect(backlog.gap == nil)
         #expect(append(100, &backlog) == false)
         #expect(append(120, &backlog) == false)
-        let expected = RecordGap(
+        let expected = FlowRecordGap(
             cause: .queue, lost: 2, from: WallTime(seconds: 100), until: WallTime(seconds: 120))
         #expect(backlog.gap == expected)
         let taken = backlog.takeBatch()
@@ -41,7 +41,7 @@ struct RecordBacklogTests {
         #expect(backlog.gap == nil)
         // The records that were taken aren't written yet, and still take room.
         #expect(append(130, &backlog) == false)
-        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwrittenGap: nil, didFail: false)
         #expect(append(131, &backlog) == true)
     }
 
@@ -52,9 +52,9 @@ struct RecordBacklogTests {
         #expect(append(0, &backlog) == true)
         #expect(backlog.isPressed)
         _ = backlog.takeBatch()
-        backlog.recordWriteResult(written: 4, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 4, unwrittenGap: nil, didFail: false)
         #expect(backlog.isPressed)
-        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwrittenGap: nil, didFail: false)
         #expect(!backlog.isPressed)
     }
 
@@ -62,9 +62,9 @@ struct RecordBacklogTests {
     func refused() {
         var backlog = filled(1)
         _ = backlog.takeBatch()
-        backlog.recordWriteResult(written: 0, unwritten: nil, isRefused: true)
+        backlog.recordWriteResult(written: 0, unwrittenGap: nil, didFail: true)
         #expect(backlog.isPressed)
-        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwrittenGap: nil, didFail: false)
         #expect(!backlog.isPressed && backlog.count == 0)
     }
 
@@ -74,11 +74,11 @@ struct RecordBacklogTests {
         #expect(append(50, &backlog) == false)
         let gap = backlog.takeBatch().gap
         #expect(gap?.cause == .queue)
-        backlog.recordWriteResult(written: 0, unwritten: gap, isRefused: true)
+        backlog.recordWriteResult(written: 0, unwrittenGap: gap, didFail: true)
         #expect(append(60, &backlog) == false)
         #expect(
             backlog.gap
-                == RecordGap(
+                == FlowRecordGap(
                     cause: .disk, lost: 2, from: WallTime(seconds: 50), until: WallTime(seconds: 60)))
     }
 }

@@ -9,8 +9,8 @@ struct RecordSignatureTests {
     private let start = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: WallTime(seconds: 1_000))
     private let key = SigningKeyPair(seed: [UInt8](repeating: 1, count: 32))
 
-    private var statement: RecordSignature {
-        RecordSignature(
+    private var statement: FlowLogSignedStatement {
+        FlowLogSignedStatement(
             mark: .periodic, instance: instance, incarnation: 2, time: start.wall,
             chain: [UInt8](repeating: 8, count: 32))
     }
@@ -19,7 +19,7 @@ struct RecordSignatureTests {
     func statements() {
         let signature = statement.signature(by: key)
         #expect(statement.isValid(signature: signature, by: key.publicKey))
-        let changes: [(inout RecordSignature) -> Void] = [
+        let changes: [(inout FlowLogSignedStatement) -> Void] = [
             { $0.mark = .end }, { $0.instance = InstanceID([UInt8](repeating: 6, count: 16))! },
             { $0.incarnation = 3 }, { $0.time = WallTime(milliseconds: $0.time.milliseconds + 1) },
             { $0.chain[31] ^= 1 },
@@ -48,15 +48,15 @@ struct RecordSignatureTests {
 
     @Test("a sidecar signs as it begins, after 64 lines and not 63, and a minute after an unsigned line")
     func due() throws {
-        var signer = RecordSigner(instance: instance, incarnation: 1)
-        let unsigned = signer.sign(.begin, chain: [], at: start)
+        var signer = FlowLogSigner(instance: instance, incarnation: 1)
+        let unsigned = signer.signWrittenLines(.begin, chainHash: [], at: start)
         #expect(signer.dueSignature == nil && unsigned == nil)
         signer.recordLineWritten(at: start.monotonic)
         #expect(signer.deadline == nil && !signer.hasUnsignedLines)
-        signer = RecordSigner(instance: instance, incarnation: 1)
-        signer.adopt(try credential(1))
+        signer = FlowLogSigner(instance: instance, incarnation: 1)
+        signer.setSigningCredential(try credential(1))
         #expect(signer.dueSignature == .begin && signer.certificates.count == 2)
-        let begun = signer.sign(.begin, chain: [UInt8](repeating: 0, count: 32), at: start)
+        let begun = signer.signWrittenLines(.begin, chainHash: [UInt8](repeating: 0, count: 32), at: start)
         #expect(begun?.statement.mark == .begin)
         #expect(signer.dueSignature == nil && signer.deadline == nil)
         for _ in 0..<(Limits.recordSignatureLines - 1) { signer.recordLineWritten(at: start.monotonic) }
@@ -65,17 +65,17 @@ struct RecordSignatureTests {
         signer.recordLineWritten(at: start.monotonic + .seconds(5))
         #expect(signer.dueSignature == .periodic)
         #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
-        _ = signer.sign(.periodic, chain: [UInt8](repeating: 0, count: 32), at: start)
+        _ = signer.signWrittenLines(.periodic, chainHash: [UInt8](repeating: 0, count: 32), at: start)
         #expect(signer.dueSignature == nil && signer.deadline == nil && !signer.hasUnsignedLines)
     }
 
     @Test("after a renewal it signs by the new key, and shows its certificate")
     func renewal() throws {
-        var signer = RecordSigner(instance: instance, incarnation: 1)
+        var signer = FlowLogSigner(instance: instance, incarnation: 1)
         for number in [UInt8(1), 2] {
             let credential = try credential(number)
-            signer.adopt(credential)
-            let signed = signer.sign(.periodic, chain: [], at: start)
+            signer.setSigningCredential(credential)
+            let signed = signer.signWrittenLines(.periodic, chainHash: [], at: start)
             let (statement, signature) = try #require(signed)
             #expect(statement.isValid(signature: signature, by: credential.signingKey.publicKey))
             #expect(signer.certificates.first == credential.certificate.encoded)

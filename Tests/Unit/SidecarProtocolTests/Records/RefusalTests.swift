@@ -20,31 +20,31 @@ struct RefusalTests {
 
     @Test("each distinct refusal is recorded once, and repetitions are summed at the end")
     func once() {
-        var table = RefusalTable()
-        let written = [1, 2, 3].map { table.add(record("web.mesh", at: $0)) != nil }
+        var table = RefusedAttemptCounter()
+        let written = [1, 2, 3].map { table.countRefusal(record("web.mesh", at: $0)) != nil }
         #expect(written == [true, false, false])
-        #expect(table.add(record("db.mesh"), isSecondHalf: true) != nil)
+        #expect(table.countRefusal(record("db.mesh"), isCompanionQuery: true) != nil)
         // The question for IPv6 comes with the one for IPv4.
-        #expect(table.add(record("db.mesh"), isSecondHalf: true) == nil)
+        #expect(table.countRefusal(record("db.mesh"), isCompanionQuery: true) == nil)
         // Another reason is another refusal.
-        #expect(table.add(record("web.mesh", rule: "callee isn't running")) != nil)
+        #expect(table.countRefusal(record("web.mesh", rule: "callee isn't running")) != nil)
         #expect(table.sorted.first?.count == 3)
-        let sums = table.takeRepetitions()
+        let sums = table.takeRepeatedRefusalRecords()
         #expect(sums.map(\.event) == [.repeated] && sums.first?.attempt?.count == 3)
         #expect(sums.first?.time == WallTime(seconds: 3))
-        #expect(table.takeRepetitions().isEmpty)
+        #expect(table.takeRepeatedRefusalRecords().isEmpty)
     }
 
     @Test("refusals past the limit share one entry, so random names fill neither memory nor disk")
     func limit() {
-        var table = RefusalTable()
+        var table = RefusedAttemptCounter()
         for number in 0..<Limits.refusalsMaximum {
-            #expect(table.add(record("n\(number).example")) != nil)
+            #expect(table.countRefusal(record("n\(number).example")) != nil)
         }
-        #expect(table.add(record("one.more"))?.attempt?.name == RefusalTable.others)
-        #expect(table.add(record("and.another")) == nil)
+        #expect(table.countRefusal(record("one.more"))?.attempt?.name == RefusedAttemptCounter.others)
+        #expect(table.countRefusal(record("and.another")) == nil)
         #expect(table.sorted.count == Limits.refusalsMaximum + 1)
-        #expect(table.takeRepetitions().map { $0.attempt?.count } == [2])
+        #expect(table.takeRepeatedRefusalRecords().map { $0.attempt?.count } == [2])
     }
 
     /// An IPv4 header of 20 bytes, and what follows.
@@ -84,7 +84,7 @@ struct RefusalTests {
                 "not in serves", 81,
                 "add --serve 81 to web, or serves: [81] to the file of web; if serves isn't set, the program wasn't listening on that port"
             ),
-            (Remedy.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
+            (RefusalAdvice.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
             (
                 "policy 3 no rule allows it", 80,
                 "add {allow: {from: default/client, to: default/web, ports: [80]}} to the policy's rules, and run mesh policy apply"

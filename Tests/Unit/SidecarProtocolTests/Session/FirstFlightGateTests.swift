@@ -12,15 +12,15 @@ struct FirstFlightGateTests {
         X25519KeyPair(secret: [UInt8](repeating: byte, count: 32))
     }
 
-    private func gate() -> FirstFlightGate {
-        FirstFlightGate(
-            FirstFlightKeys(domain: domain, staticKeys: [new.publicKey, old.publicKey]))
+    private func gate() -> FirstHandshakeMessageFilter {
+        FirstHandshakeMessageFilter(
+            HandshakeTagKeys(domain: domain, staticKeys: [new.publicKey, old.publicKey]))
     }
 
     private func flight(
-        to key: X25519KeyPair, domain: TrustDomainID? = nil, pattern: Preamble.Pattern = .xk
+        to key: X25519KeyPair, domain: TrustDomainID? = nil, pattern: HandshakePreamble.Pattern = .xk
     ) -> [UInt8] {
-        let preamble = Preamble(
+        let preamble = HandshakePreamble(
             pattern: pattern, offered: 1...1, chosen: 1, domain: domain ?? self.domain,
             topic: TopicID([UInt8](repeating: 2, count: 16))!)
         let message = (0..<(pattern == .xk ? 48 : 32)).map { _ in UInt8.random(in: 0...255) }
@@ -28,7 +28,9 @@ struct FirstFlightGateTests {
             preamble, message: message, key: FirstFlight.tagKey(staticKey: key.publicKey))
     }
 
-    private func judge(_ gate: inout FirstFlightGate, _ bytes: [UInt8]) -> FirstFlightGate.Verdict {
+    private func judge(_ gate: inout FirstHandshakeMessageFilter, _ bytes: [UInt8])
+        -> FirstHandshakeMessageFilter.Verdict
+    {
         bytes.withUnsafeBytes { gate.check($0) }
     }
 
@@ -37,7 +39,7 @@ struct FirstFlightGateTests {
         var gate = gate()
         for key in [old, new] {
             let flight = flight(to: key)
-            #expect(flight.count == FirstFlightGate.byteCount)
+            #expect(flight.count == FirstHandshakeMessageFilter.byteCount)
             #expect(judge(&gate, flight) == .passes)
             #expect(judge(&gate, flight) == .refused)
         }
@@ -75,7 +77,7 @@ struct FirstFlightGateTests {
     @Test("of a key that was taken away nothing passes any longer")
     func otherKeys() {
         var gate = gate()
-        gate.setKeys(FirstFlightKeys(domain: domain, staticKeys: [new.publicKey]))
+        gate.setKeys(HandshakeTagKeys(domain: domain, staticKeys: [new.publicKey]))
         #expect(judge(&gate, flight(to: old)) == .refused)
         #expect(judge(&gate, flight(to: new)) == .passes)
     }

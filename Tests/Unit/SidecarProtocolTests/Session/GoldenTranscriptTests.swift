@@ -10,7 +10,7 @@ import Testing
 /// doesn't speak it.
 ///
 /// A file holds a step a line: who sends (`>` the dialler, `<` the acceptor) and the bytes in hexadecimal.
-/// After a change that is meant, raise `Preamble.versions`, add a file, and keep the old ones.
+/// After a change that is meant, raise `HandshakePreamble.versions`, add a file, and keep the old ones.
 @Suite("Golden transcripts of the wire")
 struct GoldenTranscriptTests {
     @Test("a session of version 1 is what v0.1 put on the wire")
@@ -41,7 +41,7 @@ struct GoldenTranscriptTests {
     func policies() throws {
         let fixture = try PolicyFixture()
         let policy = try fixture.sign(fixture.full())
-        let beacon = FreshnessBeacon.signed(
+        let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: TrustFixture.now, by: TrustFixture.signing(0x60))
         let part = PolicyMessage.part(
             PolicyPart(head: policy.head, offset: 0, total: 3, bytes: [1, 2, 3]))
@@ -91,7 +91,7 @@ struct GoldenTranscriptTests {
         pair.ends[0].session.send(.calls(.ports([80, 443])))
         pair.ends[1].session.send(
             .verdicts(
-                Verdicts(
+                PortVerdicts(
                     head: head, decisionEpoch: 4,
                     ports: [.init(port: webOpen.port, verdict: .allow, rule: "accepts[0] default/client")])))
         pair.pump()
@@ -102,7 +102,7 @@ struct GoldenTranscriptTests {
         pair.pump()
         let dns = pair.openStream(dnsOpen)
         pair.sendDatagram([1, 2, 3], on: dns, from: 0)
-        pair.ends[0].session.finish(web)
+        pair.ends[0].session.finishStream(web)
         pair.pump()
         pair.ends[1].session.send(.reset(dns, .policy))
         pair.pump()

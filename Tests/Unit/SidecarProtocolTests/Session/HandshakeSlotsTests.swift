@@ -5,15 +5,15 @@ import Testing
 
 @Suite("Slots for unauthenticated connections")
 struct HandshakeSlotsTests {
-    private typealias Slots = HandshakeSlots<Int>
+    private typealias Slots = PendingHandshakeLimiter<Int>
     private let now = MonotonicTime(nanoseconds: 1 << 40)
 
     private func source(_ number: UInt32) -> ConnectionSource {
         ConnectionSource(IPAddress(v4: 0x0A00_0000 + number))
     }
 
-    private func slots(_ change: (inout HandshakeCapacity) -> Void = { _ in }) -> Slots {
-        var capacity = HandshakeCapacity()
+    private func slots(_ change: (inout HandshakeLimits) -> Void = { _ in }) -> Slots {
+        var capacity = HandshakeLimits()
         change(&capacity)
         return Slots(capacity: capacity)
     }
@@ -21,13 +21,13 @@ struct HandshakeSlotsTests {
     @Test("a source that exceeds its share of silent slots loses its own oldest connection")
     func share() {
         var slots = slots()
-        _ = slots.register(1000, from: source(2), at: now)
+        _ = slots.registerConnection(1000, from: source(2), at: now)
         let share = Limits.silentConnectionsOfOneSourceMaximum
         for number in 0..<share {
-            #expect(slots.register(number, from: source(1), at: now) == .enters(closing: []))
+            #expect(slots.registerConnection(number, from: source(1), at: now) == .enters(closing: []))
         }
-        #expect(slots.register(share, from: source(1), at: now) == .enters(closing: [0]))
-        #expect(slots.register(share + 1, from: source(1), at: now) == .enters(closing: [1]))
+        #expect(slots.registerConnection(share, from: source(1), at: now) == .enters(closing: [0]))
+        #expect(slots.registerConnection(share + 1, from: source(1), at: now) == .enters(closing: [1]))
         #expect(slots.silentCount == share + 1)
     }
 
@@ -35,21 +35,22 @@ struct HandshakeSlotsTests {
     func full() {
         var slots = slots { $0.silent = 4 }
         for (number, from) in [1, 2, 2, 3].enumerated() {
-            #expect(slots.register(number, from: source(UInt32(from)), at: now) == .enters(closing: []))
+            #expect(
+                slots.registerConnection(number, from: source(UInt32(from)), at: now) == .enters(closing: []))
         }
-        #expect(slots.register(4, from: source(4), at: now) == .enters(closing: [1]))
+        #expect(slots.registerConnection(4, from: source(4), at: now) == .enters(closing: [1]))
         // Each has one now: the oldest goes.
-        #expect(slots.register(5, from: source(5), at: now) == .enters(closing: [0]))
+        #expect(slots.registerConnection(5, from: source(5), at: now) == .enters(closing: [0]))
         #expect(slots.silentCount == 4)
     }
 
     @Test("a flood from many sources, of which none says anything, leaves begun handshakes alone")
     func flood() {
         var slots = slots()
-        _ = slots.register(-1, from: source(0), at: now)
-        #expect(slots.beginHandshake(-1) == nil)
+        _ = slots.registerConnection(-1, from: source(0), at: now)
+        #expect(slots.promoteToHandshaking(-1) == nil)
         for number in 0..<10_000 {
-            let verdict = slots.register(number, from: source(1 + UInt32(number % 500)), at: now)
+            let verdict = slots.registerConnection(number, from: source(1 + UInt32(number % 500)), at: now)
             guard case .enters(let closing) = verdict else { continue }
             #expect(!closing.contains(-1))
             #expect(slots.silentCount <= Limits.silentConnectionsMaximum)
@@ -62,21 +63,21 @@ struct HandshakeSlotsTests {
     @Test("one more handshake than there are slots for costs the oldest")
     func handshaking() {
         var slots = slots { $0.handshaking = 2 }
-        for number in 0..<3 { _ = slots.register(number, from: source(1), at: now) }
-        #expect(slots.beginHandshake(0) == nil && slots.beginHandshake(1) == nil)
-        #expect(slots.beginHandshake(2) == 0)
-        #expect(slots.beginHandshake(2) == nil, "it has greeted already")
-        #expect(slots.beginHandshake(77) == nil, "nobody knows it")
+        for number in 0..<3 { _ = slots.registerConnection(number, from: source(1), at: now) }
+        #expect(slots.promoteToHandshaking(0) == nil && slots.promoteToHandshaking(1) == nil)
+        #expect(slots.promoteToHandshaking(2) == 0)
+        #expect(slots.promoteToHandshaking(2) == nil, "it has greeted already")
+        #expect(slots.promoteToHandshaking(77) == nil, "nobody knows it")
         #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
     @Test("a verified connection takes a handshake slot directly, and evicts the oldest if none is free")
     func admitted() {
         var slots = slots { $0.handshaking = 2 }
-        #expect(slots.admit(0) == nil && slots.admit(1) == nil)
-        #expect(slots.admit(2) == 0)
+        #expect(slots.addHandshakingConnection(0) == nil && slots.addHandshakingConnection(1) == nil)
+        #expect(slots.addHandshakingConnection(2) == 0)
         slots.remove(1)
-        #expect(slots.admit(3) == nil)
+        #expect(slots.addHandshakingConnection(3) == nil)
         #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
@@ -84,21 +85,21 @@ struct HandshakeSlotsTests {
     func expiry() {
         var slots = slots()
         let later = now + .seconds(1)
-        #expect(slots.addSilent(0, from: source(1), at: now).isEmpty)
-        #expect(slots.addSilent(1, from: source(1), at: later).isEmpty)
+        #expect(slots.addConnectionAwaitingFirstMessage(0, from: source(1), at: now).isEmpty)
+        #expect(slots.addConnectionAwaitingFirstMessage(1, from: source(1), at: later).isEmpty)
         let end = now + Limits.handshakeTimeout
-        #expect(slots.expire(at: MonotonicTime(nanoseconds: end.nanoseconds - 1)).isEmpty)
-        #expect(slots.expire(at: end) == [0])
-        #expect(slots.expire(at: end).isEmpty && slots.silentCount == 1)
-        #expect(slots.removeAllSilent() == [1] && slots.silentCount == 0)
-        #expect(slots.addSilent(2, from: source(1), at: end).isEmpty)
+        #expect(slots.removeTimedOutConnections(at: MonotonicTime(nanoseconds: end.nanoseconds - 1)).isEmpty)
+        #expect(slots.removeTimedOutConnections(at: end) == [0])
+        #expect(slots.removeTimedOutConnections(at: end).isEmpty && slots.silentCount == 1)
+        #expect(slots.removeAllAwaitingFirstMessage() == [1] && slots.silentCount == 0)
+        #expect(slots.addConnectionAwaitingFirstMessage(2, from: source(1), at: end).isEmpty)
     }
 
     @Test("a source that comes too often is refused for a while, and others aren't")
     func rate() {
         var slots = slots()
         func comes(_ number: Int, _ from: UInt32, _ time: MonotonicTime) -> Bool {
-            let enters = slots.register(number, from: source(from), at: time) != .tooOften
+            let enters = slots.registerConnection(number, from: source(from), at: time) != .tooOften
             slots.remove(number)
             return enters
         }
@@ -119,10 +120,10 @@ struct HandshakeSlotsTests {
         let source = ConnectionSource(IPAddress(v4: 0x7F00_0001))
         let most = Limits.silentConnectionsMaximum
         for number in 0..<most {
-            #expect(slots.register(number, from: source, at: now) == .enters(closing: []))
+            #expect(slots.registerConnection(number, from: source, at: now) == .enters(closing: []))
         }
-        #expect(slots.register(most, from: source, at: now) == .enters(closing: [0]))
-        #expect(slots.register(most + 1, from: self.source(1), at: now) == .enters(closing: [1]))
+        #expect(slots.registerConnection(most, from: source, at: now) == .enters(closing: [0]))
+        #expect(slots.registerConnection(most + 1, from: self.source(1), at: now) == .enters(closing: [1]))
         #expect(slots.silentCount == most)
     }
 
@@ -134,7 +135,8 @@ struct HandshakeSlotsTests {
         ] {
             var slots = slots()
             for number in 0...Limits.handshakesBurst {
-                #expect(slots.register(number, from: ConnectionSource(address), at: now) != .tooOften)
+                #expect(
+                    slots.registerConnection(number, from: ConnectionSource(address), at: now) != .tooOften)
                 slots.remove(number)
             }
         }
@@ -144,7 +146,7 @@ struct HandshakeSlotsTests {
     func sources() {
         var slots = slots { $0.sources = 2 }
         func comes(_ from: UInt32, _ time: MonotonicTime) -> Bool {
-            slots.register(0, from: source(from), at: time) != .tooOften
+            slots.registerConnection(0, from: source(from), at: time) != .tooOften
         }
         for _ in 0..<Limits.handshakesBurst { #expect(comes(1, now) && comes(2, now)) }
         #expect(!comes(1, now) && !comes(2, now))

@@ -14,9 +14,9 @@ private let library =
 
 @Suite("ML-KEM-768 beside X25519", .enabled(if: library != nil, "needs OpenSSL 3.5 (Scripts/test-tools)"))
 struct HybridAgreementTests {
-    private func agreement(_ isOn: Bool, from first: UInt8 = 0) -> HybridAgreement {
+    private func agreement(_ isOn: Bool, from first: UInt8 = 0) -> HybridKeyAgreement {
         var next = first
-        return HybridAgreement(
+        return HybridKeyAgreement(
             library: { isOn ? library : nil },
             makeSeed: { count in
                 next += 1
@@ -24,7 +24,7 @@ struct HybridAgreementTests {
             })
     }
 
-    private func pair(_ caller: HybridAgreement, _ callee: HybridAgreement) throws -> SessionPair {
+    private func pair(_ caller: HybridKeyAgreement, _ callee: HybridKeyAgreement) throws -> SessionPair {
         let domain = try TestDomain()
         let pair = try SessionPair(
             caller: domain.credential("client", key: 50), callee: domain.credential("web", key: 60),
@@ -98,16 +98,16 @@ struct HybridAgreementTests {
 
     @Test("a key or a ciphertext of a wrong length is refused", arguments: [-1, 1])
     func lengths(difference: Int) throws {
-        var theirs = PeerProof(try TestDomain().credential("web", key: 60), versions: 1...1)
+        var theirs = PeerIdentityProof(try TestDomain().credential("web", key: 60), versions: 1...1)
         var own = theirs
-        let offered = agreement(true).offer(in: &own)
+        let offered = agreement(true).offerEncapsulationKey(in: &own)
         theirs.encapsulation = Array(repeating: 0, count: MLKEM.keyByteCount + difference)
         #expect(throws: SessionError.handshakePayload(.unexpected(field: "ML-KEM key"))) {
-            try agreement(true).encapsulate(theirs, in: &own)
+            try agreement(true).encapsulateSecret(theirs, in: &own)
         }
         theirs.encapsulation = Array(repeating: 0, count: MLKEM.ciphertextByteCount + difference)
         #expect(throws: SessionError.handshakePayload(.unexpected(field: "ML-KEM ciphertext"))) {
-            try HybridAgreement.decapsulateSecret(in: theirs, for: offered)
+            try HybridKeyAgreement.decapsulateSecret(in: theirs, for: offered)
         }
     }
 }

@@ -6,17 +6,17 @@ import Testing
 struct LinkPaceTests {
     /// Each reading is the round trip in milliseconds, and the retransmissions so far.
     private func pace(window: UInt64 = 50_000, shortest: UInt64 = 40, _ readings: (UInt64, UInt32)...)
-        -> LinkPace
+        -> TCPPacingState
     {
-        var pace = LinkPace()
+        var pace = TCPPacingState()
         for (index, (roundTrip, retransmissions)) in readings.enumerated() {
             let now = MonotonicTime(nanoseconds: 0) + .milliseconds(5 * UInt64(index))
-            #expect(pace.isReadingDue(at: now))
+            #expect(pace.isSampleDue(at: now))
             pace.update(
-                LinkPace.Reading(
+                TCPPacingState.TCPStatisticsSample(
                     windowBytes: window, roundTrip: .milliseconds(roundTrip),
                     shortestRoundTrip: .milliseconds(shortest), retransmissions: retransmissions), at: now)
-            #expect(!pace.isReadingDue(at: now + .milliseconds(4)))
+            #expect(!pace.isSampleDue(at: now + .milliseconds(4)))
         }
         return pace
     }

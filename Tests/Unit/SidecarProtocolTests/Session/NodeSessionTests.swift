@@ -154,7 +154,7 @@ struct NodeSessionTests {
         let domain = try TestDomain()
         let pair = try NodePair(try domain.host(50), try domain.host(60))
         var bytes = pair.sessions[0].takeOutput()
-        bytes[4] = Preamble.Pattern.xk.rawValue
+        bytes[4] = HandshakePreamble.Pattern.xk.rawValue
         pair.deliver(bytes + [UInt8](repeating: 0, count: 16), to: 1)
         #expect(pair.errors[1] == .malformedPreamble)
     }

@@ -9,8 +9,8 @@ struct RoundTripTests {
         let now = MonotonicTime(nanoseconds: 1)
         var clocks = SessionTimers(start: now, isInitiator: true)
         func measure(milliseconds: UInt64) {
-            let ping = clocks.nextPing(at: now)
-            _ = clocks.recordPong(ping, at: now + .milliseconds(milliseconds))
+            let ping = clocks.registerOutgoingPing(at: now)
+            _ = clocks.recordPongAndCheckRepeat(ping, at: now + .milliseconds(milliseconds))
         }
         measure(milliseconds: 1)
         clocks.recordRekeyFinished(at: now)

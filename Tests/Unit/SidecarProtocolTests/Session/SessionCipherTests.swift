@@ -73,15 +73,16 @@ struct SessionCipherTests {
     func malformed() throws {
         let credential = try TestDomain().credential("web", key: 60)
         var fields = try CBORFields(
-            CBOR(canonical: PeerProof(credential, versions: 1...1, ciphers: .aesGCM).encoded), of: "proof")
-        #expect(try PeerProof(parsing: fields.item.encoded()).ciphers == .aesGCM)
+            CBOR(canonical: PeerIdentityProof(credential, versions: 1...1, ciphers: .aesGCM).encoded),
+            of: "proof")
+        #expect(try PeerIdentityProof(parsing: fields.item.encoded()).ciphers == .aesGCM)
         fields[64] = .text("AESGCM")
         #expect(throws: SessionError.handshakePayload(.unexpected(field: "ciphers"))) {
-            try PeerProof(parsing: fields.item.encoded())
+            try PeerIdentityProof(parsing: fields.item.encoded())
         }
         fields[64] = nil
-        #expect(fields.item.encoded() == PeerProof(credential, versions: 1...1).encoded)
-        #expect(try PeerProof(parsing: fields.item.encoded()).ciphers == [])
+        #expect(fields.item.encoded() == PeerIdentityProof(credential, versions: 1...1).encoded)
+        #expect(try PeerIdentityProof(parsing: fields.item.encoded()).ciphers == [])
     }
 
     @Test("new keys inside the session are of the same cipher, and no byte is lost", arguments: [0, 1])

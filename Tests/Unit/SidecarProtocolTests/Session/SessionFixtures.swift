@@ -78,16 +78,16 @@ final class TestEphemerals {
     }
 }
 
-func allowed(_ gate: DecisionGate = DecisionGate()) -> FlowPermit {
+func allowed(_ gate: DecisionEpochCounter = DecisionEpochCounter()) -> FlowPermit {
     let web = try! WorkloadName(namespace: "default", name: "web")
     return Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
         .permit(for: .allow("a test"))!
 }
 
-let webOpen = FlowOpen(port: ServicePort(80, .tcp), sourcePort: 40_000)
-let clientOpen = FlowOpen(
+let webOpen = FlowOpenRequest(port: ServicePort(80, .tcp), sourcePort: 40_000)
+let clientOpen = FlowOpenRequest(
     port: ServicePort(80, .tcp), sourcePort: 4_711, client: Endpoint(IPAddress(v4: 0xCB00_7107), 4_711))
-let dnsOpen = FlowOpen(port: ServicePort(53, .udp), sourcePort: 40_001)
+let dnsOpen = FlowOpenRequest(port: ServicePort(53, .udp), sourcePort: 40_001)
 
 /// Two sessions, and the wire between them, on a virtual clock.
 final class SessionPair {
@@ -128,7 +128,7 @@ final class SessionPair {
         callerVersions: ClosedRange<UInt8> = 1...1, calleeVersions: ClosedRange<UInt8> = 1...1,
         source: CredentialSource? = nil, wall: WallTime = TestDomain.start,
         ciphers: (caller: RecordCiphers, callee: RecordCiphers) = ([], []),
-        hybrid: (caller: HybridAgreement, callee: HybridAgreement) = (.off, .off)
+        hybrid: (caller: HybridKeyAgreement, callee: HybridKeyAgreement) = (.off, .off)
     ) throws {
         now = Now(monotonic: MonotonicTime(nanoseconds: 1_000_000_000), wall: wall)
         self.source = source ?? CredentialSource(callee)
@@ -259,7 +259,7 @@ final class SessionPair {
         case .data(let id, let range):
             ends[end].payload[id.number, default: []] += plain[range]
             if ends[end].consumes {
-                ends[end].session.recordConsumed(range.count, on: id, at: now.monotonic)
+                ends[end].session.recordConsumedBytes(range.count, on: id, at: now.monotonic)
             }
         case .datagram(let id, let range):
             ends[end].datagrams[id.number, default: []].append(Array(plain[range]))
@@ -273,10 +273,10 @@ final class SessionPair {
     }
 
     /// Opens a stream from the dialler, and attaches it at the acceptor.
-    func openStream(_ open: FlowOpen = webOpen) -> StreamID {
-        let id = ends[0].session.open(open, permit: allowed())!
+    func openStream(_ open: FlowOpenRequest = webOpen) -> StreamID {
+        let id = ends[0].session.openStream(open, permit: allowed())!
         pump()
-        _ = ends[1].session.attach(id, permit: allowed())
+        _ = ends[1].session.attachPermit(to: id, permit: allowed())
         return id
     }
 

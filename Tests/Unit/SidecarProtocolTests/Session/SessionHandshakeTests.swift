@@ -72,7 +72,7 @@ struct SessionHandshakeTests {
     @Test("the replay cache holds first flights up to its limit, and then drops the oldest half")
     func replayLimit() throws {
         func flight(_ number: Int) throws -> FirstFlight {
-            let preamble = Preamble(
+            let preamble = HandshakePreamble(
                 pattern: .xk, offered: 1...1, chosen: 1,
                 domain: TrustDomainID([UInt8](repeating: 1, count: 32))!,
                 topic: TopicID([UInt8](repeating: 2, count: 16))!)
@@ -218,8 +218,8 @@ struct SessionHandshakeTests {
             caller: domain.credential("client", key: 50), callee: callee,
             announced: 1...2, callerVersions: 1...2, calleeVersions: 1...2)
         pair.tamper = { receiver, bytes in
-            guard receiver == 1, bytes.starts(with: Preamble.magic) else { return }
-            let preamble = Preamble(
+            guard receiver == 1, bytes.starts(with: HandshakePreamble.magic) else { return }
+            let preamble = HandshakePreamble(
                 pattern: .xk, offered: 1...1, chosen: 1, domain: domain.bundle.id,
                 topic: TopicID([UInt8](repeating: 3, count: 16))!)
             bytes = FirstFlight.encode(
@@ -273,10 +273,10 @@ struct SessionHandshakeTests {
     func garbage() throws {
         for bytes in [Array("GET / HTTP/1.1".utf8), [0], Array("MESX".utf8), Array("MESH".utf8) + [7]] {
             #expect(throws: SessionError.malformedPreamble) {
-                try bytes.withUnsafeBytes { _ = try FirstFlight.byteCount($0) }
+                try bytes.withUnsafeBytes { _ = try FirstFlight.totalByteCount(startingWith: $0) }
             }
         }
-        let count = try Array("MES".utf8).withUnsafeBytes { try FirstFlight.byteCount($0) }
+        let count = try Array("MES".utf8).withUnsafeBytes { try FirstFlight.totalByteCount(startingWith: $0) }
         #expect(count == nil)
     }
 

@@ -67,10 +67,10 @@ struct SessionMutationTests {
         let samples: [ControlFrame] = [
             .open(StreamID(number: 3), clientOpen), .calls(.ports([1, 2])), .head(head),
             .verdicts(
-                Verdicts(
+                PortVerdicts(
                     head: head, decisionEpoch: 1,
                     ports: [
-                        Verdicts.Port(port: ServicePort(80, .tcp), verdict: .allow, rule: "accepts[0]")
+                        PortVerdicts.Port(port: ServicePort(80, .tcp), verdict: .allow, rule: "accepts[0]")
                     ])),
             .policy(.request(head, offset: 3)), .policy(.beacon([1, 2, 3])),
             .policy(.part(PolicyPart(head: head, offset: 0, total: 4, bytes: [1, 2, 3, 4]))),
@@ -113,7 +113,7 @@ struct SessionMutationTests {
         }
         ControlFrame.open(StreamID(number: 7), webOpen).encode(into: &frames)
         let flight = pair.ends[1].wire
-        var proof = PeerProof(credential, versions: 1...1)
+        var proof = PeerIdentityProof(credential, versions: 1...1)
         proof.encapsulation = [1, 2, 3]
         let seeds: [[UInt8]] = [
             flight, proof.encoded, frames.bytes, Array(flight[..<60]),
@@ -142,8 +142,8 @@ struct SessionMutationTests {
             #expect(throws: SessionError.self) {
                 let parsed = try FirstFlight(parsing: bytes)
                 guard
-                    parsed.isTagged(
-                        with: FirstFlight.tagKey(staticKey: callee.staticKey.publicKey))
+                    parsed.hasValidTag(
+                        for: FirstFlight.tagKey(staticKey: callee.staticKey.publicKey))
                 else { throw SessionError.wrongPreambleTag }
             }
             #expect(throws: SessionError.self) {
@@ -194,7 +194,7 @@ struct SessionMutationTests {
     func laterProtocolInOpen() throws {
         let pair = try SessionPair.established()
         // The dialler has opened it; instead of its frame comes one of a later version.
-        let opened = pair.ends[0].session.open(webOpen, permit: allowed())
+        let opened = pair.ends[0].session.openStream(webOpen, permit: allowed())
         #expect(opened == StreamID(number: 1) && pair.flush(0))
         pair.ends[1].wire.removeAll()
         inject([0x06, 0, 0, 0, 1, 0, 6, 132, 0, 80, 1, 0, 9], into: pair)
@@ -203,7 +203,7 @@ struct SessionMutationTests {
         #expect(pair.ends[1].error == nil)
         #expect(answers(of: 1, in: pair) == [.reset(StreamID(number: 1), .unreachable)])
         inject([0x06, 0, 0, 0, 3, 0, 5, 6, 0, 80, 1, 0], into: pair)
-        let isDatagram = pair.ends[1].session.isDatagram(StreamID(number: 3))
+        let isDatagram = pair.ends[1].session.isDatagramStream(StreamID(number: 3))
         #expect(pair.ends[1].error == nil && isDatagram == false)
     }
 

@@ -20,11 +20,11 @@ enum SessionProperties {
         precondition(bytes.starts(with: flight.preamble.encoded + flight.message))
         let key = [UInt8](repeating: 1, count: 32)
         let again = FirstFlight.encode(flight.preamble, message: flight.message, key: key)
-        precondition((try? FirstFlight(parsing: again))?.isTagged(with: key) == true)
+        precondition((try? FirstFlight(parsing: again))?.hasValidTag(for: key) == true)
     }
 
     @Sendable static func handshakePayload(_ bytes: [UInt8]) {
-        guard let proof = try? PeerProof(parsing: bytes) else { return }
+        guard let proof = try? PeerIdentityProof(parsing: bytes) else { return }
         precondition(proof.versions.lowerBound <= proof.versions.upperBound)
     }
 
@@ -108,7 +108,7 @@ enum SessionProperties {
             validUntil: credential.certificate.notAfter, bundle: 1,
             handshakeHash: [UInt8](repeating: 3, count: 32), isInitiator: false)
         let permit = Authorizer(
-            configuration: WorkloadConfiguration(workload: workload), gate: DecisionGate()
+            configuration: WorkloadConfiguration(workload: workload), gate: DecisionEpochCounter()
         ).permit(for: .allow("a property"))
         for (number, isDatagram, permit) in [(1, false, permit), (3, true, permit), (5, false, nil)] {
             session.streams[UInt32(number)] = SessionStream(

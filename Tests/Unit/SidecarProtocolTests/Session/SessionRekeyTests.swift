@@ -40,7 +40,7 @@ struct SessionRekeyTests {
         let pair = try SessionPair.established()
         let name = end == 0 ? "client" : "web"
         let renewed = try domain.credential(name, key: 90, serial: 99)
-        pair.ends[end].session.renew(renewed, at: pair.now)
+        pair.ends[end].session.renewCredential(renewed, at: pair.now)
         pair.pump()
         let peer = try #require(pair.renewals(1 - end).last)
         #expect(peer.certificate.serial == 99)
@@ -56,7 +56,7 @@ struct SessionRekeyTests {
     func otherIdentity() throws {
         let pair = try SessionPair.established()
         let other = try TestDomain().credential("other", key: 91)
-        pair.ends[0].session.renew(other, at: pair.now)
+        pair.ends[0].session.renewCredential(other, at: pair.now)
         pair.pump()
         guard case .otherIdentity? = pair.ends[1].error else {
             Issue.record("the identity changed")
@@ -70,16 +70,17 @@ struct SessionRekeyTests {
     func crossing() throws {
         let domain = try TestDomain()
         let pair = try SessionPair.established()
-        pair.ends[0].session.renew(try domain.credential("client", key: 90, serial: 98), at: pair.now)
-        pair.ends[1].session.renew(try domain.credential("web", key: 91, serial: 99), at: pair.now)
+        pair.ends[0].session.renewCredential(
+            try domain.credential("client", key: 90, serial: 98), at: pair.now)
+        pair.ends[1].session.renewCredential(try domain.credential("web", key: 91, serial: 99), at: pair.now)
         pair.pump()
         #expect(pair.ends.allSatisfy { $0.error == nil })
         #expect(pair.ends[0].peer?.certificate.serial == 99)
         #expect(pair.ends[1].peer?.certificate.serial == 98)
         // The lower key's first, then the other's, which begins again.
-        let lower = precedes(
+        let lower = isKeyOrdered(
             X25519KeyPair(secret: [UInt8](repeating: 50, count: 32)).publicKey,
-            X25519KeyPair(secret: [UInt8](repeating: 60, count: 32)).publicKey)
+            before: X25519KeyPair(secret: [UInt8](repeating: 60, count: 32)).publicKey)
         #expect(pair.renewals(lower ? 1 : 0).count == 2)
         #expect(pair.ends.map(\.handshakes) == [3, 3])
     }

@@ -84,7 +84,7 @@ struct SessionRotationTests {
     ) throws {
         let credential = try domain.credential(Self.names[end])
         if end == 1 { pair.source.renew(credential, at: pair.now.wall) }
-        pair.ends[end].session.renew(credential, at: pair.now)
+        pair.ends[end].session.renewCredential(credential, at: pair.now)
         for sender in 0...1 {
             let payload = domain.random.bytes(Int(domain.random.next() % 2_000) + 1)
             guard case .sent(payload.count, _) = pair.send(payload, on: id, from: sender) else {
@@ -134,7 +134,7 @@ struct SessionRotationTests {
         pair.pump()
         try domain.rotate(stage: 1)
         try domain.rotate(stage: 2)
-        pair.ends[0].session.renew(try domain.credential("client"), at: pair.now)
+        pair.ends[0].session.renewCredential(try domain.credential("client"), at: pair.now)
         pair.pump()
         guard case .untrusted? = pair.ends[1].error else {
             Issue.record("an unknown root was believed")

@@ -28,11 +28,11 @@ struct SessionStreamTests {
         let id = pair.openStream()
         send(large, on: id, from: 0, in: pair)
         send(large.reversed(), on: id, from: 1, in: pair)
-        pair.ends[0].session.finish(id)
+        pair.ends[0].session.finishStream(id)
         pair.pump()
         #expect(pair.streamEnds(1) == [id])
         #expect(pair.ends[1].session.streamCount == 1)
-        pair.ends[1].session.finish(id)
+        pair.ends[1].session.finishStream(id)
         pair.pump()
         #expect(pair.streamEnds(0) == [id])
         #expect(pair.ends[1].payload[1] == large)
@@ -45,7 +45,7 @@ struct SessionStreamTests {
     func halfClose() throws {
         let pair = try SessionPair.established()
         let id = pair.openStream()
-        pair.ends[0].session.finish(id)
+        pair.ends[0].session.finishStream(id)
         pair.pump()
         #expect(pair.send([1], on: id, from: 0) == .gone)
         #expect(pair.send([2, 3], on: id, from: 1) == .sent(taken: 2, written: 0))
@@ -57,7 +57,7 @@ struct SessionStreamTests {
     func reset() throws {
         let pair = try SessionPair.established()
         let id = pair.openStream()
-        pair.ends[1].session.reset(id, .workloadReset)
+        pair.ends[1].session.resetStream(id, .workloadReset)
         pair.pump()
         #expect(pair.controlFrames(0) == [.reset(id, .workloadReset)])
         #expect(pair.ends.map(\.streamCount) == [0, 0])
@@ -69,8 +69,8 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         let id = pair.openStream()
         pair.send(Array(large[..<5_000]), on: id, from: 0)
-        pair.ends[0].session.finish(id)
-        pair.ends[1].session.reset(id, .policy)
+        pair.ends[0].session.finishStream(id)
+        pair.ends[1].session.resetStream(id, .policy)
         pair.pump()
         #expect(pair.ends.allSatisfy { $0.error == nil })
         #expect(pair.ends[1].payload[1] == nil)
@@ -88,17 +88,17 @@ struct SessionStreamTests {
                 == .sent(taken: window, written: window + 5 * 25 + 0))
         #expect(pair.send([1], on: slow, from: 0) == .sent(taken: 0, written: 0))
         pair.pump()
-        #expect(pair.ends[1].session.waitingByteCount(on: slow) == window)
+        #expect(pair.ends[1].session.unconsumedByteCount(on: slow) == window)
         #expect(pair.send([7], on: quick, from: 0) == .sent(taken: 1, written: 0))
         pair.pump()
         #expect(pair.ends[1].payload[quick.number] == [7])
 
-        pair.ends[1].session.recordConsumed(window / 2 - 1, on: slow, at: pair.now.monotonic)
+        pair.ends[1].session.recordConsumedBytes(window / 2 - 1, on: slow, at: pair.now.monotonic)
         pair.pump()
-        #expect(pair.ends[0].session.sendCredit(on: slow) == 0)
-        pair.ends[1].session.recordConsumed(1, on: slow, at: pair.now.monotonic)
+        #expect(pair.ends[0].session.availableSendCredit(on: slow) == 0)
+        pair.ends[1].session.recordConsumedBytes(1, on: slow, at: pair.now.monotonic)
         pair.pump()
-        #expect(pair.ends[0].session.sendCredit(on: slow) == window / 2)
+        #expect(pair.ends[0].session.availableSendCredit(on: slow) == window / 2)
     }
 
     @Test("a peer that sends more than it may ends the session")
@@ -121,7 +121,7 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         // Replaces the handshake's round trip of zero by one of 10 ms.
         pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
-        pair.ends[1].session.appendPing(at: pair.now.monotonic)
+        pair.ends[1].session.queuePing(at: pair.now.monotonic)
         pair.advance(.milliseconds(10))
         pair.pump()
         pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
@@ -129,7 +129,7 @@ struct SessionStreamTests {
         for _ in 0..<40 { send(large, on: id, from: 0, in: pair) }
         #expect(
             pair.ends[1].session.streams[id.number]?.window.byteCount == Limits.streamWindowMaximumBytes)
-        #expect(pair.ends[0].session.sendCredit(on: id) <= Limits.streamWindowMaximumBytes)
+        #expect(pair.ends[0].session.availableSendCredit(on: id) <= Limits.streamWindowMaximumBytes)
     }
 
     @Test("a slow reader's window stays")
@@ -154,9 +154,9 @@ struct SessionStreamTests {
             (.milliseconds(0), nil, initial),
         ] {
             var window = ReceiveWindow()
-            let isWithin = window.receive(initial, at: begin)
+            let isWithin = window.deductCredit(initial, at: begin)
             #expect(isWithin)
-            let given = window.consume(
+            let given = window.consumeAndGrantCredit(
                 initial, at: begin + duration, roundTrip: roundTrip, growthRoom: .max)
             #expect(given == grant)
         }
@@ -200,12 +200,12 @@ struct SessionStreamTests {
         for step in 0..<20_000 {
             now = now + MonotonicTime.Duration(nanoseconds: .random(in: 1...400_000, using: &numbers))
             let sent = Int.random(in: 0...credit, using: &numbers)
-            let isWithin = window.receive(sent, at: now)
+            let isWithin = window.deductCredit(sent, at: now)
             waiting += sent
             let taken = step % 3 == 0 ? waiting : Int.random(in: 0...waiting, using: &numbers)
             let roundTrip = MonotonicTime.Duration(nanoseconds: step < 19_000 ? 0 : 300_000)
             credit +=
-                window.consume(
+                window.consumeAndGrantCredit(
                     taken, at: now, roundTrip: roundTrip, growthRoom: .max, isAlone: step % 53 < 40)
                 - sent
             waiting -= taken
@@ -224,8 +224,9 @@ struct SessionStreamTests {
         let now = MonotonicTime(nanoseconds: 1)
         func drain(roundTrip: MonotonicTime.Duration?) -> Int {
             for _ in 0..<8 {
-                _ = window.receive(window.credit, at: now)
-                _ = window.consume(window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
+                _ = window.deductCredit(window.credit, at: now)
+                _ = window.consumeAndGrantCredit(
+                    window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
             }
             return window.credit
         }
@@ -242,9 +243,9 @@ struct SessionStreamTests {
         var clocks = SessionTimers(start: now, isInitiator: true)
         var number: UInt64
         repeat {
-            number = clocks.nextPing(at: now)
+            number = clocks.registerOutgoingPing(at: now)
             now = now + MonotonicTime.Duration(nanoseconds: nanoseconds)
-        } while clocks.recordPong(number, at: now) && number < 100
+        } while clocks.recordPongAndCheckRepeat(number, at: now) && number < 100
         #expect(number == expected)
     }
 
@@ -253,9 +254,9 @@ struct SessionStreamTests {
         var window = ReceiveWindow()
         let now = MonotonicTime(nanoseconds: 1)
         func drain(room: Int) -> Int {
-            let isWithin = window.receive(window.credit, at: now)
+            let isWithin = window.deductCredit(window.credit, at: now)
             #expect(isWithin)
-            return window.consume(
+            return window.consumeAndGrantCredit(
                 window.waitingByteCount, at: now, roundTrip: .milliseconds(1), growthRoom: room)
         }
         let initial = Limits.streamWindowInitialBytes
@@ -269,7 +270,7 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         var open = clientOpen
         open.client = Endpoint(try #require(IPAddress(literal: address)), 4_711)
-        let id = pair.ends[0].session.open(open, permit: allowed())!
+        let id = pair.ends[0].session.openStream(open, permit: allowed())!
         pair.pump()
         #expect(pair.controlFrames(1) == [.open(id, open)])
     }
@@ -277,15 +278,15 @@ struct SessionStreamTests {
     @Test("without a permit nothing is handed out, until the stream is attached")
     func held() throws {
         let pair = try SessionPair.established()
-        let id = pair.ends[0].session.open(webOpen, permit: allowed())!
+        let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
         pair.send([1, 2, 3], on: id, from: 0)
         pair.send(Array(large[..<10_000]), on: id, from: 0)
-        pair.ends[0].session.finish(id)
+        pair.ends[0].session.finishStream(id)
         pair.pump()
         #expect(pair.controlFrames(1) == [.open(id, webOpen)])
         #expect(pair.ends[1].payload.isEmpty && pair.streamEnds(1).isEmpty)
         let permit = allowed()
-        let attached = pair.ends[1].session.attach(id, permit: permit)
+        let attached = pair.ends[1].session.attachPermit(to: id, permit: permit)
         let held = try #require(attached)
         #expect(held.bytes == [1, 2, 3] + large[..<10_000] && held.hasEnded)
         #expect(permit.bytesReceived == 10_003)
@@ -298,13 +299,13 @@ struct SessionStreamTests {
         let window = Limits.streamWindowInitialBytes
         let count = Limits.sessionHeldBytesMaximum / window
         for _ in 0..<count {
-            let id = pair.ends[0].session.open(webOpen, permit: allowed())!
+            let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
             pair.send([UInt8](repeating: 0, count: window), on: id, from: 0)
         }
         pair.pump()
         #expect(pair.ends[1].session.heldByteCount == Limits.sessionHeldBytesMaximum)
         #expect(pair.ends[0].session.streamCount == count)
-        let id = pair.ends[0].session.open(webOpen, permit: allowed())!
+        let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
         pair.send([1], on: id, from: 0)
         pair.pump()
         #expect(pair.controlFrames(0) == [.reset(id, .limit)])
@@ -314,9 +315,9 @@ struct SessionStreamTests {
     @Test("after its permit is revoked a stream sends nothing, and both ends lose it")
     func revokedSending() throws {
         let pair = try SessionPair.established()
-        let gate = DecisionGate()
+        let gate = DecisionEpochCounter()
         let permit = allowed(gate)
-        let id = pair.ends[0].session.open(webOpen, permit: permit)!
+        let id = pair.ends[0].session.openStream(webOpen, permit: permit)!
         pair.pump()
         permit.revoke()
         #expect(pair.send([1], on: id, from: 0) == .notPermitted)
@@ -329,10 +330,10 @@ struct SessionStreamTests {
     @Test("after the decision epoch has moved on, received bytes are not handed out")
     func staleReceiving() throws {
         let pair = try SessionPair.established()
-        let id = pair.ends[0].session.open(webOpen, permit: allowed())!
+        let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
         pair.pump()
-        let gate = DecisionGate()
-        _ = pair.ends[1].session.attach(id, permit: allowed(gate))
+        let gate = DecisionEpochCounter()
+        _ = pair.ends[1].session.attachPermit(to: id, permit: allowed(gate))
         gate.advanceEpoch()
         pair.send([1], on: id, from: 0)
         pair.pump()
@@ -347,12 +348,12 @@ struct SessionStreamTests {
     @Test("a permit that was revoked before the stream was attached hands nothing out")
     func revokedAttach() throws {
         let pair = try SessionPair.established()
-        let id = pair.ends[0].session.open(webOpen, permit: allowed())!
+        let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
         pair.send([1], on: id, from: 0)
         pair.pump()
         let permit = allowed()
         permit.revoke()
-        let attached = pair.ends[1].session.attach(id, permit: permit)
+        let attached = pair.ends[1].session.attachPermit(to: id, permit: permit)
         #expect(attached == nil)
         pair.pump()
         #expect(pair.controlFrames(0) == [.reset(id, .policy)])
@@ -362,18 +363,18 @@ struct SessionStreamTests {
     func streamLimit() throws {
         let pair = try SessionPair.established()
         for _ in 0..<Limits.sessionStreamsMaximum {
-            guard pair.ends[0].session.open(webOpen, permit: allowed()) != nil else {
+            guard pair.ends[0].session.openStream(webOpen, permit: allowed()) != nil else {
                 Issue.record("refused within the limit")
                 return
             }
         }
-        let beyond = pair.ends[0].session.open(webOpen, permit: allowed())
+        let beyond = pair.ends[0].session.openStream(webOpen, permit: allowed())
         #expect(beyond == nil)
         pair.pump()
         #expect(pair.ends[1].session.streamCount == Limits.sessionStreamsMaximum)
         // A peer that counts otherwise is refused, not believed.
         pair.ends[0].session.remove(pair.ends[0].session.streams[1]!)
-        let next = pair.ends[0].session.open(webOpen, permit: allowed())
+        let next = pair.ends[0].session.openStream(webOpen, permit: allowed())
         let id = try #require(next)
         pair.pump()
         #expect(pair.controlFrames(0) == [.reset(id, .limit)])
@@ -395,13 +396,13 @@ struct SessionStreamTests {
     @Test("of datagrams that wait for a permit the oldest is dropped, and counted")
     func waitingDatagrams() throws {
         let pair = try SessionPair.established()
-        let id = pair.ends[0].session.open(dnsOpen, permit: allowed())!
+        let id = pair.ends[0].session.openStream(dnsOpen, permit: allowed())!
         for number in 0...Limits.waitingDatagramsMaximum {
             pair.sendDatagram([UInt8(number)], on: id, from: 0)
         }
         pair.pump()
         #expect(pair.ends[1].session.counters.datagramsDropped == 1)
-        let attached = pair.ends[1].session.attach(id, permit: allowed())
+        let attached = pair.ends[1].session.attachPermit(to: id, permit: allowed())
         let held = try #require(attached)
         #expect(held.datagrams == (1...Limits.waitingDatagramsMaximum).map { [UInt8($0)] })
     }
@@ -435,17 +436,17 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         let head = PolicyHead(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
         let ports = (0..<Limits.statedPortsMaximum).map {
-            Verdicts.Port(
+            PortVerdicts.Port(
                 port: ServicePort(UInt16($0), $0 % 2 == 0 ? .tcp : .udp), verdict: .down,
                 rule: String(repeating: "r", count: Limits.ruleTextBytesMaximum))
         }
         let frames: [ControlFrame] = [
             .calls(.anyPort), .calls(.ports([80, 443])), .head(head), .bundle(7), .goodbye(.shutdown),
-            .verdicts(Verdicts(head: head, decisionEpoch: 3, ports: ports)),
+            .verdicts(PortVerdicts(head: head, decisionEpoch: 3, ports: ports)),
             .ask(.anyPort, 9), .ask(.ports([80, 443]), .max),
-            .verdicts(Verdicts(head: head, decisionEpoch: 3, ports: [], question: 9)),
+            .verdicts(PortVerdicts(head: head, decisionEpoch: 3, ports: [], question: 9)),
             .verdicts(
-                Verdicts(
+                PortVerdicts(
                     head: head, decisionEpoch: 3, ports: [], load: InstanceLoad(flows: 1, caller: 2),
                     question: .max)),
             .policy(.head(head)), .policy(.request(head, offset: 9)), .policy(.beacon([1, 2])),
@@ -468,10 +469,10 @@ struct SessionStreamTests {
             .calls(.ports((0...UInt16(Limits.statedPortsMaximum)).map { $0 })))
         pair.ends[0].session.send(
             .verdicts(
-                Verdicts(
+                PortVerdicts(
                     head: PolicyHead(epoch: 1, hash: [UInt8](repeating: 0, count: 32))!, decisionEpoch: 1,
                     ports: [
-                        Verdicts.Port(
+                        PortVerdicts.Port(
                             port: ServicePort(1, .tcp), verdict: .allow,
                             rule: String(repeating: "é", count: Limits.ruleTextBytesMaximum))
                     ])))

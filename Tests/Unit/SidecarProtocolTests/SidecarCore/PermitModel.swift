@@ -76,7 +76,7 @@ struct PermitEnd {
 struct PermitState {
     enum Item: Hashable {
         case frame(ControlFrame)
-        case open(StreamID, FlowOpen)
+        case open(StreamID, FlowOpenRequest)
         case closed
     }
 
@@ -119,7 +119,7 @@ struct PermitState {
     private mutating func tamper(_ end: Int, validBefore: Set<FlowHandle>) {
         switch script.mutant {
         case .keepsPermits:
-            for id in validBefore { ends[end].permits[id]?.confirm() }
+            for id in validBefore { ends[end].permits[id]?.revalidate() }
         case .longLease:
             for id in ends[end].core.links.keys {
                 ends[end].core.links[id]?.peer?.leaseEnd = monotonic + .seconds(90)
@@ -143,7 +143,7 @@ struct PermitState {
             ends[end].permits[flow] = permit
             let stream = StreamID(number: UInt32(flow.number * 2 + 1))
             guard ends[end].link == link else { return }
-            ends[end].core.streamOpened(flow, stream)
+            ends[end].core.handleStreamOpened(flow, stream)
             queues[other].append(.open(stream, open))
         case .deliver(let flow, _, _, _, let permit):
             ends[end].permits[flow] = permit
@@ -303,7 +303,7 @@ extension PermitState {
         case .publishRivalAtCaller: if let rival = script.rival { publish(rival, at: 0) }
         case .beaconAtCallee:
             guard let key = script.beaconKey else { return }
-            let bytes = FreshnessBeacon.signed(
+            let bytes = FreshnessBeacon.signedBeaconBytes(
                 of: script.policies[0].signed.document.trustDomain, at: now(1).wall, by: key)
             noteBeacon(bytes, at: 1)
             hand(.beacon(bytes), to: 1)
@@ -416,9 +416,9 @@ extension PermitState {
         var copy = self
         for index in ends.indices {
             let old = ends[index].core.authorizer
-            var authorizer = Authorizer(configuration: old.configuration, gate: DecisionGate())
-            if let standing = old.standing { authorizer.adopt(standing) }
-            if let policy = old.policy { authorizer.adopt(policy) }
+            var authorizer = Authorizer(configuration: old.configuration, gate: DecisionEpochCounter())
+            if let standing = old.standing { authorizer.setOwnCertificateState(standing) }
+            if let policy = old.policy { authorizer.setPolicy(policy) }
             copy.ends[index].core.authorizer = authorizer
             for (id, permit) in ends[index].permits {
                 let twin = authorizer.permit(for: .allow(""))

@@ -29,7 +29,7 @@ import Testing
     }
 
     static func rules(_ state: PermitState, _ end: Int) -> [String] {
-        state.ends[end].core.liveFlows(at: state.now(end)).map(\.rule)
+        state.ends[end].core.liveFlowRecords(at: state.now(end)).map(\.rule)
     }
 
     @Test("audit mode cuts nothing, and records what it would have done")
@@ -90,7 +90,7 @@ import Testing
         let announcement = try Announcement(
             topic: TopicID(service: script.configuration(of: 1).workload, discoveryKey: callee.discoveryKey),
             certificate: callee.certificate, incarnation: 1, sequence: 1, timeToLive: .seconds(400),
-            endpoints: [Endpoint(IPAddress(v4: 0x0A00_0001), 7400)], versions: Preamble.versions
+            endpoints: [Endpoint(IPAddress(v4: 0x0A00_0001), 7400)], versions: HandshakePreamble.versions
         ).signed(by: callee.signingKey)
         var inputs: [SidecarCore.Input] = [
             .nodeConnected,

@@ -75,7 +75,7 @@ private struct Message {
 
 @Suite("Spans of flows")
 struct FlowSpansTests {
-    private let source = SpanSource(
+    private let source = SpanEmitter(
         workload: try! WorkloadName(namespace: "shop", name: "web"), version: "1.4",
         instance: InstanceID([UInt8](repeating: 9, count: 16))!)
 
@@ -165,12 +165,12 @@ struct FlowSpansTests {
     func varints() {
         for value in [0, 1, 127, 128, 300, 1 << 35, UInt64.max] {
             var writer = ProtobufWriter()
-            writer.field(20, varint: value)
+            writer.writeField(20, varint: value)
             #expect(Message(writer.bytes)?.number(20) == value)
         }
         var writer = ProtobufWriter()
-        writer.field(1, varint: 150)
-        writer.field(2, text: "testing")
+        writer.writeField(1, varint: 150)
+        writer.writeField(2, text: "testing")
         // The examples of the encoding's own documentation.
         #expect(writer.bytes.hex == "089601" + "120774657374696e67")
     }

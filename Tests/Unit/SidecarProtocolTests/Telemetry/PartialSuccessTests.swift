@@ -11,12 +11,12 @@ struct PartialSuccessTests {
 
     @Test("the number and the reason are read; an empty answer, JSON and damage say nothing")
     func reads() {
-        let told = PartialSuccess(response: [0x0A, UInt8(Self.message.count)] + Self.message)
+        let told = OTLPPartialSuccess(response: [0x0A, UInt8(Self.message.count)] + Self.message)
         #expect(told?.rejected == 3 && told?.message == "full")
         for other in [
             [], [0x0A, 0x00], Array("{}".utf8), [0x0A, 0x7F, 0x08], [0x08], [0x0A, 2, 0x08, 0xFF],
         ] {
-            #expect(PartialSuccess(response: other) == nil, "\(other)")
+            #expect(OTLPPartialSuccess(response: other) == nil, "\(other)")
         }
     }
 
@@ -35,7 +35,7 @@ struct PartialSuccessTests {
                         decisionEpoch: 1, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: nil
                     ), at: start)
             }
-            _ = queue.takeNextBatch(at: start, isLast: true)
+            _ = queue.takeNextBatch(at: start, ignoringDeadline: true)
             return queue
         }
         var partly = queue()

@@ -73,12 +73,12 @@ struct SpanQueueTests {
     @Test("what a collector refuses permanently is dropped; HTTP says which is which")
     func refused() {
         var queue = queue(2)
-        _ = queue.takeNextBatch(at: start, isLast: true)
-        queue.handleReply(SpanQueue.reply(status: 400), at: start)
+        _ = queue.takeNextBatch(at: start, ignoringDeadline: true)
+        queue.handleReply(SpanQueue.outcome(forHTTPStatus: 400), at: start)
         #expect(queue.isEmpty && queue.droppedCount == 2)
-        #expect([200, 202, 204].allSatisfy { SpanQueue.reply(status: $0) == .taken })
-        #expect([429, 502, 503, 504].allSatisfy { SpanQueue.reply(status: $0) == .later })
-        #expect([301, 400, 404, 500].allSatisfy { SpanQueue.reply(status: $0) == .refused })
+        #expect([200, 202, 204].allSatisfy { SpanQueue.outcome(forHTTPStatus: $0) == .taken })
+        #expect([429, 502, 503, 504].allSatisfy { SpanQueue.outcome(forHTTPStatus: $0) == .later })
+        #expect([301, 400, 404, 500].allSatisfy { SpanQueue.outcome(forHTTPStatus: $0) == .refused })
     }
 
     @Test("flows that go on aren't queued")

@@ -92,7 +92,7 @@ struct GossipUpdateTests {
         let told = feed(&table, .neighbourSaid(Neighbour(number: 1), .announcement(host.bytes)))
         let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
         #expect(pushed.count == Limits.gossipPushesMaximum)
-        let id = AnnouncementStore.updateID(of: host.bytes)
+        let id = AnnouncementStore.gossipUpdateID(of: host.bytes)
         // The announcement only renews a known one, so the digests for the others can wait.
         #expect(feed(&table, .deadline, after: Limits.gossipDigestDuration).isEmpty)
         let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestDuration)

@@ -16,8 +16,8 @@ struct GuestTableTests {
         [try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil)]
     }
 
-    private func register(_ count: Int = 1) throws -> GuestRegister {
-        var register = GuestRegister()
+    private func register(_ count: Int = 1) throws -> GuestTokenRegistry {
+        var register = GuestTokenRegistry()
         for number in 0..<count {
             try register.addToken(
                 SHA256.hash([UInt8(number)]), toRun: patterns("web"), for: .seconds(1_000), bundle: [],
@@ -38,7 +38,9 @@ struct GuestTableTests {
         "no guest token covers mesh's own workloads", arguments: ["*/*", "*/gateway", "mesh/*", "mesh/hosts"])
     func ownNames(pattern: String) throws {
         let names = try patterns(pattern)
-        #expect(throws: JoinRefusal.notForGuests(names[0])) { try GuestRegister.validate(names) }
+        #expect(throws: JoinRefusal.notForGuests(names[0])) {
+            try GuestTokenRegistry.validateWorkloadPatterns(names)
+        }
     }
 
     @Test("a guest's certificate has only the token's names, lasts a day, and keeps its name at a renewal")
@@ -49,7 +51,7 @@ struct GuestTableTests {
         #expect(try first.guestTokenID == register().tokens[0].id)
         #expect(try issuer(trust, host: first.hostName!).hostName == first.hostName)
         #expect(throws: JoinRefusal.notRenewable) {
-            try HostRegister.Host(
+            try HostRegistry.Host(
                 renewing: first.encoded, IssuerCertificateRequest(host: "a", issuerKey: key.publicKey),
                 trust.bundle,
                 isRevoked: false)
@@ -67,12 +69,12 @@ struct GuestTableTests {
         #expect(throws: JoinRefusal.tooManyGuestTokens) {
             try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
         }
-        full.cancel { $0 == id }
+        full.cancelTokens { $0 == id }
         #expect(throws: JoinRefusal.guestTokenCancelled) {
-            try full.token(proving: [5])?.guestCertificateContents(request, to: "a", serial: 1, at: now)
+            try full.token(matchingProof: [5])?.guestCertificateContents(request, to: "a", serial: 1, at: now)
         }
         try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
-        #expect(full.token(proving: [5]) == nil && full.token(proving: []) != nil)
+        #expect(full.token(matchingProof: [5]) == nil && full.token(matchingProof: []) != nil)
         #expect(
             !full.tokens[0].expiresSoon(at: now + .seconds(899))
                 && full.tokens[0].expiresSoon(at: now + .seconds(901)))
@@ -185,14 +187,14 @@ struct GuestTableTests {
         let property: Mutations.Property = (
             "guests",
             { bytes in
-                if let read = try? GuestRegister(canonical: bytes) {
-                    precondition((try? GuestRegister(canonical: read.encoded())) == read)
+                if let read = try? GuestTokenRegistry(canonical: bytes) {
+                    precondition((try? GuestTokenRegistry(canonical: read.encoded())) == read)
                 }
                 if case .guest(let read)? = try? NodeMessage(canonical: bytes) {
                     precondition(
                         (try? NodeMessage(canonical: NodeMessage.guest(read).encoded())) == .guest(read))
                 }
-                _ = try? GuestRegister.secrets(bytes)
+                _ = try? GuestTokenRegistry.decodeSecrets(bytes)
             }
         )
         try Mutations.check(

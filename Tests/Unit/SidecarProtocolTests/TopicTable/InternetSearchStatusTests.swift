@@ -15,18 +15,18 @@ struct InternetSearchStatusTests {
     func places() throws {
         let day: Int64 = 86_400
         func meets(_ one: Int64, _ other: Int64) throws -> Bool {
-            let mine = try key(1).rendezvousKeys(at: WallTime(seconds: one))
-            let theirs = try key(1).rendezvousKeys(at: WallTime(seconds: other))
+            let mine = try key(1).dhtRendezvousKeys(at: WallTime(seconds: one))
+            let theirs = try key(1).dhtRendezvousKeys(at: WallTime(seconds: other))
             return [mine.today, mine.other].contains(theirs.today)
         }
         #expect(try meets(20_000 * day + 10, 20_000 * day + day - 10))
         #expect(try meets(20_000 * day - 10, 20_000 * day + 10))
         #expect(try meets(20_000 * day + 10, 20_000 * day - 10))
         #expect(try !meets(20_000 * day, 20_002 * day))
-        let today = try key(1).rendezvousKey(on: 20_000)
+        let today = try key(1).dhtRendezvousKey(forDay: 20_000)
         #expect(today.count == 20)
-        #expect(try today != key(2).rendezvousKey(on: 20_000))
-        #expect(try today != key(1).rendezvousKey(on: 20_001))
+        #expect(try today != key(2).dhtRendezvousKey(forDay: 20_000))
+        #expect(try today != key(1).dhtRendezvousKey(forDay: 20_001))
     }
 
     @Test("a node's status round-trips with and without the internet search's figures")
@@ -35,7 +35,7 @@ struct InternetSearchStatusTests {
             processID: 7, registrations: 0, subscriptions: 0, announcements: 0, tombstones: 0, certificates: 0
         )
         #expect(try NodeMessage(canonical: NodeMessage.status(status).encoded()) == .status(status))
-        var search = InternetSearchStatus()
+        var search = DHTSearchStatus()
         search.problem = "no way out"
         search.searches = 1
         search.answered = 2

@@ -131,7 +131,7 @@ struct KnownHostsTests {
         let keyID = [UInt8](repeating: 4, count: 16)
         for number in 0...Limits.registeredHostsMaximum {
             let time = now.wall + .seconds(UInt64(number))
-            let isUpdate = known.recordSighting(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
+            let isUpdate = known.recordHostSeen(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
             #expect(isUpdate)
         }
         #expect(known.hosts.count == Limits.registeredHostsMaximum)

@@ -10,7 +10,7 @@ struct NodeAbsenceTests {
         let chances = (0..<50).map { UInt64($0) &* 0x9E37_79B9_7F4A_7C15 }
         let pauses = chances.map { chance in
             var absence = NodeStartBackoff()
-            return absence.nextDelay(isLaunching: false, chance: chance)
+            return absence.nextDelay(isLaunching: false, randomValue: chance)
         }.sorted()
         #expect(pauses[49] <= Limits.nodeRequestSpread)
         // A node listens some 50 ms after it was asked for.
@@ -21,7 +21,7 @@ struct NodeAbsenceTests {
         "unsuccessful requests for a node back off up to a limit, and never stop", arguments: [true, false])
     func backsOff(isLaunching: Bool) {
         var absence = NodeStartBackoff()
-        let pauses = (0..<80).map { _ in absence.nextDelay(isLaunching: isLaunching, chance: .max - 7) }
+        let pauses = (0..<80).map { _ in absence.nextDelay(isLaunching: isLaunching, randomValue: .max - 7) }
         let most = isLaunching ? Limits.nodeRequestDelayMaximum : Limits.nodeRequestSpreadMaximum
         #expect(pauses.allSatisfy { $0.milliseconds <= most.milliseconds * 3 / 2 })
         if isLaunching {

@@ -172,7 +172,7 @@ import Testing
         let source = here.connect(1)
         let sidecar = here.connect(2)
         here.send(.register(try here.registration()), from: sidecar)
-        let beacon = FreshnessBeacon.signed(
+        let beacon = FreshnessBeacon.signedBeaconBytes(
             of: policies.trust.bundle.id, at: here.now.wall, by: TrustFixture.signing(0x60))
         let effects = here.send(.policy(.beacon(beacon)), from: source)
         #expect(Self.sent(effects, to: sidecar) == [.policy(.beacon(beacon))])

@@ -12,7 +12,7 @@ struct BareAcknowledgementTests {
         return sample.tcp(80, port, flags, sequence: 7, acknowledgement: number, data: data)
     }
 
-    private func read(_ frame: [UInt8]) -> BareAcknowledgement? { BareAcknowledgement(frame.span.bytes) }
+    private func read(_ frame: [UInt8]) -> PureTCPAck? { PureTCPAck(frame.span.bytes) }
 
     @Test(
         "a higher acknowledgement supersedes a lower one, also across wraparound", arguments: [0, 999, .max])

@@ -51,12 +51,12 @@ struct FrameTests {
             ] {
                 var frame = whole
                 frame.replaceSubrange(offset..<offset + 2, with: numbers.bytes(2))
-                frame.withUnsafeMutableBytes(OffloadedChecksum.fillIn)
+                frame.withUnsafeMutableBytes(OffloadedChecksum.writeChecksum)
                 #expect(frame == whole)
 
                 let damaged = numbers.mutated(whole)
                 frame = damaged
-                frame.withUnsafeMutableBytes(OffloadedChecksum.fillIn)
+                frame.withUnsafeMutableBytes(OffloadedChecksum.writeChecksum)
                 #expect(frame.indices.allSatisfy { frame[$0] == damaged[$0] || $0 / 2 == offset / 2 })
             }
         }

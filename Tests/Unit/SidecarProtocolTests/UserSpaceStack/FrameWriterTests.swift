@@ -14,7 +14,7 @@ struct FrameWriterTests {
         let frame = SampleFrames().tcp(40_000, 80, .syn, sequence: 0xFFFF_FFFF, data: [1, 2])
         let question = try #require(frame.ipv4)
         let segment = try #require(frame.tcp)
-        let answer = try #require(writer.reset(answering: segment, of: question))
+        let answer = try #require(writer.resetFrame(answering: segment, of: question))
         let read = try #require(answer.ipv4)
         #expect(read.source == SampleFrames.peer && read.destination == SampleFrames.own)
         #expect(read.hardwareDestination == SampleFrames.hardware)
@@ -29,11 +29,11 @@ struct FrameWriterTests {
         let frame = SampleFrames().tcp(1, 2, .ack, sequence: 5, acknowledgement: 77)
         let question = try #require(frame.ipv4)
         var segment = try #require(frame.tcp)
-        let answer = try #require(writer.reset(answering: segment, of: question))
+        let answer = try #require(writer.resetFrame(answering: segment, of: question))
         let reset = try #require(answer.tcp)
         #expect(reset.flags == .rst && reset.sequence == 77)
         segment.flags = .rst
-        #expect(writer.reset(answering: segment, of: question) == nil)
+        #expect(writer.resetFrame(answering: segment, of: question) == nil)
     }
 
     @Test("datagrams to the workload carry right checksums, at every small length")
@@ -110,7 +110,7 @@ struct FrameWriterTests {
 
         let tuple = FourTuple(
             source: IPv4Endpoint(SampleFrames.own, 1111), destination: IPv4Endpoint(SampleFrames.peer, 2222))
-        let unreachable = writer.portUnreachable(tuple)
+        let unreachable = writer.portUnreachableFrame(tuple)
         let message = try #require(unreachable.icmp)
         #expect(message.type == 3 && message.code == 3)
         #expect(unreachable[62..<66].hex == "045708ae")

@@ -27,11 +27,11 @@ final class GateBench {
 
     func receive(_ frame: [UInt8], hasHeard: Bool) -> [StackGate.Effect] {
         collect { gate, now, effects in
-            gate.receive(frame.span.bytes, at: now, hasHeard: hasHeard, effects: &effects)
+            gate.filterWorkloadFrame(frame.span.bytes, at: now, hasReadCommands: hasHeard, effects: &effects)
         }
     }
 
-    func answer(_ id: StackConnectionID, _ answer: StackAnswer) -> [StackGate.Effect] {
+    func answer(_ id: StackConnectionID, _ answer: StackConnectionVerdict) -> [StackGate.Effect] {
         collect { gate, now, effects in gate.handleSidecarAnswer(id, answer, at: now, effects: &effects) }
     }
 
@@ -42,19 +42,20 @@ final class GateBench {
     func revoke(_ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol = .tcp)
         -> [StackGate.Effect]
     {
-        collect { gate, now, effects in gate.revoke(endpoint, flowProtocol, at: now, effects: &effects) }
+        collect { gate, now, effects in gate.revokeEgress(endpoint, flowProtocol, at: now, effects: &effects)
+        }
     }
 
     func revoke(_ range: EgressRange) -> [StackGate.Effect] {
-        collect { gate, now, effects in gate.revoke(range, at: now, effects: &effects) }
+        collect { gate, now, effects in gate.revokeEgress(range, at: now, effects: &effects) }
     }
 
     func allow(_ endpoint: IPv4Endpoint, _ flowProtocol: FlowProtocol, until: MonotonicTime?) -> Bool {
-        gate.allow(endpoint, flowProtocol, until: until, at: now)
+        gate.allowEgress(endpoint, flowProtocol, until: until, at: now)
     }
 
     func allow(_ range: EgressRange, until: MonotonicTime?) -> Bool {
-        gate.allow(range, until: until, at: now)
+        gate.allowEgress(range, until: until, at: now)
     }
 
     /// - Parameter isAtEnd: whether the socket has really ended, if the frame has a FIN.
@@ -65,7 +66,9 @@ final class GateBench {
     func review(_ flow: StackFlow, _ queues: SocketQueues = SocketQueues(hasToWrite: false)) -> [StackGate
         .Effect]
     {
-        collect { gate, now, effects in gate.advanceClosing(flow, queues, at: now, effects: &effects) }
+        collect { gate, now, effects in
+            gate.advanceConnectionShutdown(flow, queues, at: now, effects: &effects)
+        }
     }
 
     func finish(_ tuple: FourTuple) -> [StackGate.Effect] {
@@ -77,7 +80,7 @@ final class GateBench {
     }
 
     func reset(_ tuple: FourTuple) -> [StackGate.Effect] {
-        collect { gate, _, effects in gate.reset(tuple, effects: &effects) }
+        collect { gate, _, effects in gate.resetConnection(tuple, effects: &effects) }
     }
 
     func disown(_ tuple: FourTuple) -> [StackGate.Effect] {

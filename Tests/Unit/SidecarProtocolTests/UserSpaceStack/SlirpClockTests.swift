@@ -5,7 +5,7 @@ import Testing
 @Suite struct SlirpClockTests {
     /// The clock's reading as libslirp truncates it.
     func milliseconds(_ elapsed: MonotonicTime.Duration) -> UInt32 {
-        UInt32(truncatingIfNeeded: SlirpClock.reading(after: elapsed) / 1_000_000)
+        UInt32(truncatingIfNeeded: SlirpClock.slirpNanoseconds(afterElapsed: elapsed) / 1_000_000)
     }
 
     @Test("the end of a UDP socket, four minutes ahead, is always later than now")
@@ -23,8 +23,9 @@ import Testing
         let start = milliseconds(.seconds(1_000))
         #expect(milliseconds(.seconds(1_300)) - start == 240_000)
         #expect(
-            SlirpClock.realMilliseconds(400) == 500 && SlirpClock.realMilliseconds(1) == 2
-                && SlirpClock.realMilliseconds(0) == 0)
-        #expect(SlirpClock.realMilliseconds(.max) == .max)
+            SlirpClock.realMilliseconds(fromSlirpMilliseconds: 400) == 500
+                && SlirpClock.realMilliseconds(fromSlirpMilliseconds: 1) == 2
+                && SlirpClock.realMilliseconds(fromSlirpMilliseconds: 0) == 0)
+        #expect(SlirpClock.realMilliseconds(fromSlirpMilliseconds: .max) == .max)
     }
 }

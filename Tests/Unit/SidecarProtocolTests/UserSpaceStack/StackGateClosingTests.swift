@@ -56,7 +56,7 @@ struct StackGateClosingTests {
         if stalls { bench.gate.now = bench.gate.now + .milliseconds(1) }
         let effects = bench.gate.review(bench.flow, queues(unacknowledged: stalls ? 7 : 0))
         #expect(effects.injected.first?.tcp?.flags == .rst)
-        #expect(bench.gate.gate.outcome(of: bench.flow) == .reset)
+        #expect(bench.gate.gate.closeCause(of: bench.flow) == .reset)
     }
 
     @Test(

@@ -60,7 +60,7 @@ struct StackGateEgressTests {
             return effects.contains { if case .report(.datagram) = $0 { true } else { false } }
         }
         #expect(!isHandedOver("mesh"))
-        bench.gate.preauthorize(server)
+        bench.gate.preauthorizeConnections(to: server)
         #expect(isHandedOver("mesh") && isHandedOver("org"))
         #expect(bench.allow(server, .udp, until: nil))
         #expect(!isHandedOver("org") && isHandedOver("mesh"))
@@ -141,7 +141,7 @@ struct StackGateEgressTests {
         #expect(bench.allow(Self.https, .tcp, until: nil))
         _ = bench.receive(out())
         bench.effects.removeAll()
-        bench.gate.handleOpenFailure(Self.flow, at: bench.now, effects: &bench.effects)
+        bench.gate.handleSocketOpenFailure(Self.flow, at: bench.now, effects: &bench.effects)
         #expect(
             bench.effects.egress.map(\.event) == [.closed(.finished, sent: 0, received: 0, milliseconds: 0)])
     }

@@ -15,10 +15,10 @@ struct StackGateEndTests {
         _ = bench.gate.receive(bench.workload([.fin, .ack], 1004, acknowledging: 502))
         #expect(bench.stack(.ack, 502, acknowledging: 1004) == .pass)
         #expect(bench.gate.gate.takeFinishedConnections().isEmpty)
-        #expect(bench.gate.gate.releaseFrame(bench.flow) == nil)
+        #expect(bench.gate.gate.resetFrameForFinishedFlow(bench.flow) == nil)
         #expect(bench.stack(.ack, 502, acknowledging: 1005) == .pass)
         #expect(bench.gate.gate.takeFinishedConnections() == [bench.flow])
-        let reset = try #require(bench.gate.gate.releaseFrame(bench.flow)?.tcp)
+        let reset = try #require(bench.gate.gate.resetFrameForFinishedFlow(bench.flow)?.tcp)
         #expect(reset.flags == .rst && reset.sequence == 1005 && reset.destinationPort == bench.port)
         #expect(bench.gate.gate.takeFinishedConnections().isEmpty)
     }
@@ -34,7 +34,7 @@ struct StackGateEndTests {
         #expect(bench.gate.gate.takeFinishedConnections().isEmpty)
         #expect(bench.gate.receive(bench.workload(.ack, 1002, acknowledging: 502)).reachesStack)
         #expect(bench.gate.gate.takeFinishedConnections() == [bench.flow])
-        #expect(bench.gate.gate.releaseFrame(bench.flow) != nil)
+        #expect(bench.gate.gate.resetFrameForFinishedFlow(bench.flow) != nil)
     }
 
     @Test("a repeated end counts once", arguments: ConnectionBench.Side.allCases)
@@ -56,8 +56,8 @@ struct StackGateEndTests {
         #expect(bench.stack(.ack, 502, acknowledging: 1002) == .pass)
         _ = bench.gate.unregistered(bench.flow)
         #expect(bench.gate.gate.takeFinishedConnections() == [bench.flow])
-        #expect(bench.gate.gate.releaseFrame(bench.flow) == nil)
+        #expect(bench.gate.gate.resetFrameForFinishedFlow(bench.flow) == nil)
         try bench.begin(9000, 7000)
-        #expect(bench.gate.gate.releaseFrame(bench.flow) == nil)
+        #expect(bench.gate.gate.resetFrameForFinishedFlow(bench.flow) == nil)
     }
 }

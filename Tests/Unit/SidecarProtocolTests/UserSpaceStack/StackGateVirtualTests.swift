@@ -9,7 +9,7 @@ struct StackGateVirtualTests {
     @Test("where an address is served its connections are let in unasked, until it is withdrawn")
     func served() throws {
         let bench = GateBench()
-        bench.gate.preauthorize(Self.peerFlow.destination)
+        bench.gate.preauthorizeConnections(to: Self.peerFlow.destination)
         let first = bench.receive(SampleFrames().tcp())
         #expect(first == [.forward(Self.peerFlow.destination), .input(Self.peerFlow)])
         // Sent again: the same connection, which is opening.
@@ -26,7 +26,7 @@ struct StackGateVirtualTests {
         "connections that are let in unasked count, and those beyond the cap are refused", arguments: [2, 3])
     func servedBeyondCap(count: Int) throws {
         let bench = GateBench(flowsMaximum: 2)
-        bench.gate.preauthorize(Self.peerFlow.destination)
+        bench.gate.preauthorizeConnections(to: Self.peerFlow.destination)
         var last: [StackGate.Effect] = []
         for index in 0..<count { last = bench.receive(SampleFrames().tcp(40_000 + UInt16(index))) }
         #expect(last.reachesStack == (count == 2))
@@ -38,9 +38,10 @@ struct StackGateVirtualTests {
     func servedMaximum(beyond: Int) {
         let bench = GateBench()
         for index in 0..<Limits.stackForwardsMaximum - 1 + beyond {
-            bench.gate.preauthorize(IPv4Endpoint(IPv4Address(198, 18, 9, 9), UInt16(1000 + index)))
+            bench.gate.preauthorizeConnections(
+                to: IPv4Endpoint(IPv4Address(198, 18, 9, 9), UInt16(1000 + index)))
         }
-        bench.gate.preauthorize(Self.peerFlow.destination)
+        bench.gate.preauthorizeConnections(to: Self.peerFlow.destination)
         #expect((bench.question(SampleFrames().tcp()) != nil) == (beyond == 1))
     }
 
@@ -171,7 +172,7 @@ struct StackGateVirtualTests {
         let query = SampleFrames(to: IPv4Address(198, 18, 0, 53)).udp(4000, 53, data: [1, 2, 3])
         #expect(bench.receive(query) == [.report(.datagram(tuple, [1, 2, 3]))])
         bench.effects.removeAll()
-        bench.gate.deliver(tuple.reversed, [9, 8], effects: &bench.effects)
+        bench.gate.deliverDatagramToWorkload(tuple.reversed, [9, 8], effects: &bench.effects)
         let frame = try #require(bench.effects.frames.first)
         #expect(frame.udp.map { Array(frame[$0.data]) } == [9, 8])
         bench.effects.removeAll()
@@ -184,10 +185,10 @@ struct StackGateVirtualTests {
         let bench = GateBench()
         let outside = FourTuple(
             source: IPv4Endpoint(SampleFrames.outside, 1), destination: IPv4Endpoint(SampleFrames.own, 2))
-        bench.gate.deliver(outside, [1], effects: &bench.effects)
+        bench.gate.deliverDatagramToWorkload(outside, [1], effects: &bench.effects)
         let elsewhere = FourTuple(
             source: IPv4Endpoint(SampleFrames.peer, 1), destination: IPv4Endpoint(SampleFrames.outside, 2))
-        bench.gate.deliver(elsewhere, [1], effects: &bench.effects)
+        bench.gate.deliverDatagramToWorkload(elsewhere, [1], effects: &bench.effects)
         bench.gate.sendPortUnreachable(elsewhere, effects: &bench.effects)
         #expect(bench.effects.isEmpty)
     }

@@ -9,7 +9,7 @@ struct ScriptLibrary {
     }
 
     let name: ByteString
-    /// The library's code, then the words that `ScriptEngine.load` returned.
+    /// The library's code, then the words that `ScriptEngine.loadLibrary` returned.
     let words: [ByteString]
     private(set) var functions: [Function] = []
 

@@ -46,7 +46,7 @@ extension StateServer {
     }
 
     private func compileLibrary(_ name: ByteString, _ code: ByteString) throws(RedisError) -> ScriptLibrary {
-        switch try requireScriptEngine().load(name, code: code) {
+        switch try requireScriptEngine().loadLibrary(name, code: code) {
         case .refused(let problem): throw RedisError(problem)
         case .registered(let words):
             guard !words.isEmpty, let library = ScriptLibrary(name, stored: [code] + words) else {

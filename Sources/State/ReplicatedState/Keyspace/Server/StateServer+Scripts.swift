@@ -8,21 +8,21 @@ package protocol ScriptEngine: AnyObject {
     func validationError(of script: ByteString) -> String?
 
     /// Runs a library's code, and returns the functions that the code registers, or the error.
-    func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult
+    func loadLibrary(_ library: ByteString, code: ByteString) -> LibraryLoadResult
 
     /// Runs a script, and returns the reply to the client, encoded in RESP `version`. `call` runs one command for the script, and
     /// returns its reply in the RESP version that the script has chosen.
-    func run(
+    func runScript(
         _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8]
 
     /// Sets the clients that will wait while the next script runs. Called with nil when that script has finished.
-    func setClients(waiting clients: WaitingClients?)
+    func setWaitingClients(_ clients: WaitingClients?)
 }
 
 extension ScriptEngine {
-    package func setClients(waiting clients: WaitingClients?) {}
+    package func setWaitingClients(_ clients: WaitingClients?) {}
 }
 
 package enum Script {
@@ -107,11 +107,12 @@ extension StateServer {
         let database = keyspace.selected
         keyspace.mayWait = false
         keyspace.isInScript = true
-        engine.setClients(waiting: waitingClients)
-        let reply = engine.run(script, keys: keys, arguments: rest, version: version) { words, version in
+        engine.setWaitingClients(waitingClients)
+        let reply = engine.runScript(script, keys: keys, arguments: rest, version: version) {
+            words, version in
             callFromScript(words, version, scriptRun)
         }
-        engine.setClients(waiting: nil)
+        engine.setWaitingClients(nil)
         keyspace.mayWait = mayWait
         keyspace.isInScript = false
         keyspace.reply.version = version

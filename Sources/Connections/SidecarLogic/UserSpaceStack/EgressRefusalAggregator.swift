@@ -1,0 +1,62 @@
+import Identity
+import Primitives
+import Workloads
+
+/// Aggregates refused egress attempts, so that a program's endless retries don't fill the log. The first refusal of each kind is
+/// reported immediately, and repeats within a second are reported together.
+struct EgressRefusalAggregator: Sendable {
+    private struct Kind: Hashable {
+        var refusal: EgressReport.Refusal
+        var flowProtocol: FlowProtocol
+        var destination: IPv4Endpoint
+    }
+
+    private struct Entry {
+        var tuple: FourTuple
+        var attempts: UInt32 = 0
+        var since: MonotonicTime
+    }
+
+    enum ReportTiming: Equatable {
+        case now(EgressReport)
+        case later
+        /// The refusal isn't reported, because the table of refusal kinds is full.
+        case never
+    }
+
+    private var entries: [Kind: Entry] = [:]
+
+    var isEmpty: Bool { entries.isEmpty }
+
+    mutating func add(
+        _ refusal: EgressReport.Refusal, _ flow: StackFlow, _ tuple: FourTuple, at now: MonotonicTime
+    ) -> ReportTiming {
+        let kind = Kind(
+            refusal: refusal, flowProtocol: flow.flowProtocol, destination: flow.destination)
+        if let entry = entries[kind] {
+            entries[kind]?.tuple = tuple
+            entries[kind]?.attempts = entry.attempts < .max ? entry.attempts + 1 : .max
+            return .later
+        }
+        guard entries.count < Limits.stackRefusalsMaximum else { return .never }
+        entries[kind] = Entry(tuple: tuple, since: now)
+        return .now(EgressReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
+    }
+
+    /// Returns a report for each kind of refusal whose repeats have been counted for a second. Kinds without repeats are removed
+    /// from the table.
+    mutating func takeDueReports(at now: MonotonicTime) -> [EgressReport] {
+        var reports: [EgressReport] = []
+        for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {
+            if entry.attempts == 0 {
+                entries[kind] = nil
+            } else {
+                reports.append(
+                    EgressReport(
+                        kind.flowProtocol, entry.tuple, .refused(kind.refusal, attempts: entry.attempts)))
+                entries[kind] = Entry(tuple: entry.tuple, since: now)
+            }
+        }
+        return reports
+    }
+}

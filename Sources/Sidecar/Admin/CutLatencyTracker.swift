@@ -1,0 +1,55 @@
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// Measures how long it takes to cut connections (close them after they lose authorization), and attributes cuts to policy changes.
+final class CutLatencyTracker {
+    private(set) var latencies = CutLatencies()
+    /// The most recent policy change, or nil if the current policy is the first that this sidecar has seen.
+    private(set) var policyChange: PolicyChangeReport?
+    /// The connections that peers have closed as unauthorized since the last policy change, oldest first.
+    private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
+    /// When the event being handled arrived or was due. Cut latency is measured from this time.
+    private var inputTime = MonotonicTime(nanoseconds: 0)
+    /// Whether the event being handled is a peer's reset of a connection.
+    private var isHandlingReset = false
+
+    func recordCutLatency(reason: CloseReason) {
+        latencies.add(reason, MonotonicTime.current() - inputTime)
+    }
+
+    func recordFlowClose(_ record: FlowRecord) {
+        guard record.event == .close, record.reason?.isLossOfAuthorization == true else { return }
+        let now = MonotonicTime.current()
+        // Remember a connection that the peer cut. The peer may have received a newer policy first, so the cut may belong to the
+        // next policy change.
+        if isHandlingReset {
+            if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
+            recentCuts.append((record.flow, now))
+        }
+        if policyChange?.isCauseOfClose(at: now) == true {
+            policyChange?.addClosedFlow(record.flow, after: now - inputTime)
+        }
+    }
+
+    /// Starts tracking a policy change, including flows already cut by peers that received the policy
+    /// earlier.
+    func startPolicyChange(_ head: PolicyHead) {
+        var change = PolicyChangeReport(head: head, at: inputTime)
+        for cut in recentCuts where change.isCauseOfClose(at: cut.time) {
+            change.addClosedFlow(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
+        }
+        // Clear the list, so that each cut is attributed to only one policy change, however soon the next follows.
+        recentCuts = []
+        policyChange = change
+    }
+
+    /// Records the start of an event. Call this before the sidecar core handles each input.
+    func beginEvent(at time: MonotonicTime, isPeerReset isReset: Bool) {
+        inputTime = time
+        isHandlingReset = isReset
+    }
+}

@@ -1,0 +1,126 @@
+// Runs a drill, which measures how quickly revoked flows are closed. Synthetic (canary) flows use sessions, permits and TCP like
+// real ones, on this sidecar's event loop and alongside its real traffic.
+//
+// Theory of operation
+//
+//   Two canaries (`CanaryPair`) connect over loopback TCP. Each has its own core, permits and decision epoch, so withdrawing a
+//   canary's permission reevaluates only canary flows. They share the code, the event loop and the kernel with real flows, and
+//   those are what the drill measures. Both ends of each flow write 256 bytes every millisecond.
+
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SystemIO
+import Transport
+import Workloads
+
+final class CutLatencyDrill {
+    typealias Outcome = Result<FlowCutDrill, DrillFailure>
+
+    struct DrillFailure: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    private let loop: any EventLoop
+    private let pair: CanaryPair
+    private let caller: SyntheticSidecar
+    private let callee: SyntheticSidecar
+    private var listener: PeerListener?
+    private var drill: FlowCutDrill
+    private var finished: ((Outcome) -> Void)?
+
+    /// Sets up a drill. `finished` is called once with the outcome, on the event loop.
+    init(
+        samples: Int, on events: SocketEventDispatcher, finished: @escaping (Outcome) -> Void
+    ) throws {
+        loop = events.eventLoop
+        self.finished = finished
+        let now = Now.current()
+        pair = try CanaryPair(seed: .random(count: CanaryPair.seedByteCount), at: now.wall)
+        drill = FlowCutDrill(samples: samples, at: now.monotonic)
+        caller = SyntheticSidecar(pair.caller, .caller, on: events, at: now)
+        callee = SyntheticSidecar(pair.callee, .callee, on: events, at: now)
+        var listening = WorkloadConfiguration(workload: pair.callee.configuration.workload)
+        listening.listen = ["127.0.0.1:0"]
+        listener = try PeerListener(listening, on: loop) { [weak self] socket in
+            guard let self else { return Socket.abort(socket) }
+            callee.accept(socket)
+        }
+        try listener?.acceptPeers(callee.firstFlightKeys)
+    }
+
+    func start() {
+        for side in [caller, callee] {
+            side.onEvent = { [unowned self, unowned side] in handleCanaryEvent($0, $1, at: side.side) }
+        }
+        callee.handleInput(.listening(listener?.endpoints ?? []))
+        // Connect once, so that the calling canary looks up its callee. Then supply the callee's announcement.
+        caller.openFlow(CanaryPair.port)
+        deliverAnnouncements()
+        tick()
+    }
+
+    private func deliverAnnouncements() {
+        for record in callee.announced.records {
+            caller.handleInput(.announcement(record, certificates: callee.announced.certificates))
+        }
+    }
+
+    private func handleCanaryEvent(
+        _ event: SyntheticSidecar.Event, _ stream: StreamID, at side: FlowCutDrill.Side
+    ) {
+        let now = MonotonicTime.current()
+        switch event {
+        case .opened: if side == .caller { drill.recordFlowOpened(UInt64(stream.number)) }
+        case .moved(let count): drill.recordTransfer(count, flow: UInt64(stream.number), at: side, now)
+        case .cut: drill.recordCut(UInt64(stream.number), at: side, now)
+        }
+    }
+
+    // MARK: Steps
+
+    private func tick() {
+        caller.tick()
+        callee.tick()
+        switch drill.nextStep(isPermitted: caller.isPermitted(CanaryPair.port), at: MonotonicTime.current()) {
+        case .wait: break
+        case .open(let count): for _ in 0..<count { caller.openFlow(CanaryPair.port) }
+        case .withdraw(let side): withdrawPermission(side)
+        case .restore(let side):
+            sidecar(side).handleInput(.configuration(canaryConfiguration(side).configuration))
+        case .finish: return finish(.success(drill))
+        case .fail(let why): return finish(.failure(DrillFailure(description: why)))
+        }
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: .milliseconds(1)) { bound.value.tick() }
+    }
+
+    private func withdrawPermission(_ side: FlowCutDrill.Side) {
+        drill.recordPermissionWithdrawal(at: MonotonicTime.current())
+        sidecar(side).handleInput(.configuration(canaryConfiguration(side).withdrawn))
+    }
+
+    private func sidecar(_ side: FlowCutDrill.Side) -> SyntheticSidecar { side == .caller ? caller : callee }
+
+    private func canaryConfiguration(_ side: FlowCutDrill.Side) -> CanaryPair.Canary {
+        side == .caller ? pair.caller : pair.callee
+    }
+
+    private func finish(_ outcome: Outcome) {
+        caller.close()
+        callee.close()
+        listener?.close()
+        listener = nil
+        finished?(outcome)
+        finished = nil
+    }
+}
+
+extension [UInt8] {
+    /// Random bytes from the kernel.
+    fileprivate static func random(count: Int) -> [UInt8] {
+        var random = SystemRandomNumberGenerator()
+        return (0..<count).map { _ in random.next() }
+    }
+}

@@ -1,0 +1,92 @@
+// Forwards a published UDP port to another workload. Each client becomes a UDP association, like a socket of the local program.
+
+import CLinuxShims
+import Glibc
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import Transport
+import Workloads
+
+/// Handles the datagrams of one published UDP port. Must be used only on the event loop.
+final class PublishedUDPPort: SocketHandler {
+    private let socket: Int32
+    private var line: PortPublication
+    private unowned let driver: Driver
+    /// The client and local address to use for replies, for each client that has an association.
+    private var ends: [Endpoint: mesh_datagram_ends] = [:]
+    /// The addresses of the datagram that is being handled.
+    private var current = mesh_datagram_ends()
+    /// The clients that were refused since the rules last changed. They are remembered so that each refusal is recorded only once.
+    private var refused: Set<IPAddress> = []
+
+    private(set) lazy var listener = DatagramListener(Endpoint(IPAddress(v4: 0), line.port.port), owner: self)
+    {
+        [unowned self] bytes, client in
+        guard var ends = ends[client] else { return }
+        _ = mesh_answer_datagram(socket, bytes, bytes.count, &ends)
+    }
+
+    init(_ socket: Int32, _ line: PortPublication, _ driver: Driver) {
+        self.socket = socket
+        self.line = line
+        self.driver = driver
+        _ = driver.socketEvents.watchLevelTriggered(SocketEventDispatcher.input, of: socket, for: self)
+    }
+
+    func updatePublication(_ line: PortPublication) {
+        self.line = line
+        refused = []
+    }
+
+    func handleEvents(_ events: UInt32) {
+        let room = driver.socketEvents.scratch
+        for _ in 0..<64 {
+            let count = mesh_receive_datagram(socket, room.baseAddress, room.count, &current)
+            guard count >= 0 else { return }
+            guard let client = Endpoint(current), ends[client] != nil || isClientAllowed(client) else {
+                continue
+            }
+            listener.handleDatagram(ByteBuffer(bytes: room[..<count]), from: client)
+        }
+    }
+
+    private func isClientAllowed(_ client: Endpoint) -> Bool {
+        let decision = driver.core.portProxyRules.clientAdmissionDecision(line, client: client.address)
+        if !decision.isAllowed, refused.count < 1_024, refused.insert(client.address).inserted {
+            let report = OutsideClientReport(
+                .refused(decision.reason), client: client, port: ServicePort(line.target, .udp),
+                rule: decision.rule, callee: line.callee)
+            driver.submit(.cameToPortProxy([report]))
+        }
+        return decision.isAllowed
+    }
+}
+
+extension PublishedUDPPort: UDPAssociationOwner {
+    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+        driver.datagrams.makeAssociationIfAllowed(make)
+    }
+
+    func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
+    {
+        ends[source] = current
+        // The closure retains this object for the lifetime of the association.
+        driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
+        driver.submit(.clientCame(association.handle, source, by: line))
+    }
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
+
+    /// Returns nil, because the host has no socket for replies that come from other ports of the callee.
+    func replyListener(at endpoint: Endpoint) -> DatagramListener? { nil }
+
+    func removeListener(_ listener: DatagramListener) {}
+
+    /// Does nothing, because a published port is always served while its socket is open.
+    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {}
+
+    func sendPortUnreachable(source: Endpoint, destination: Endpoint) {}
+}

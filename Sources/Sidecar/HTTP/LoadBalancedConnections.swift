@@ -1,0 +1,87 @@
+import Identity
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// Attaches the program's outbound HTTP connections to the HTTP process for load balancing, and opens the flows to callee
+/// instances that the process requests.
+final class LoadBalancedConnections {
+    private let driver: Driver
+    private unowned let service: HTTPProcessController
+    private var streams: [FlowHandle: (id: StreamID, link: HTTPProcessLink)] = [:]
+    private var handles: [StreamID: FlowHandle] = [:]
+    private var records = TokenBucket(burst: Limits.requestRecordsMaximum, perSecond: 10)
+
+    init(_ driver: Driver, _ service: HTTPProcessController) {
+        self.driver = driver
+        self.service = service
+    }
+
+    func perform(_ effect: SidecarCore.BalancingEffect) {
+        switch effect {
+        case .start: service.startProcess()
+        case .route(let number, let route): service.send(.route(number, route))
+        case .connection(let id, let route):
+            guard let flow = driver.router.flows[id] else { return }
+            guard let link = service.link else { return flow.receiveReset(.limit) }
+            let stream: StreamID = link.allocateStreamID()
+            streams[id] = (stream, link)
+            handles[stream] = id
+            service.send(.balance(stream.number, route: route))
+            link.attach(flow, to: stream)
+            flow.attachToStream(link, stream)
+        }
+    }
+
+    func openUpstream(_ stream: StreamID, for connection: StreamID, preferred: LinkID?)
+        throws(HTTPProcessFrame
+        .MalformedFrameError)
+    {
+        guard let link = service.link, stream.number % 2 == 0, !link.hasStream(stream) else {
+            throw HTTPProcessFrame.MalformedFrameError()
+        }
+        let router: FlowRouter = driver.router
+        let flow = HTTPProcessFlow(
+            stream, of: link, handle: router.nextFlowHandle(), owner: router, events: driver.socketEvents)
+        guard let parent = handles[connection], router.flows.count < Limits.flowsMaximum else {
+            return flow.cut(.limit)
+        }
+        router.insertUpstreamFlow(flow)
+        driver.submit(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
+    }
+
+    func recordRequestTimeout(of request: String, _ reason: String, on connection: StreamID) {
+        guard let id = handles[connection], records.tryTakeToken(at: .current()) else { return }
+        driver.submit(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
+    }
+
+    func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
+
+    /// Tells the core that a connection has ended, once the HTTP process releases it. The core keeps the connection until then,
+    /// because its last request may still need a flow to the callee after the socket has closed.
+    func handleStreamRelease(_ stream: StreamID) {
+        if let id = handles.removeValue(forKey: stream) { driver.submit(.flowEnded(id, .finished)) }
+    }
+
+    func releaseAllConnections() { handles.keys.sorted().forEach(handleStreamRelease) }
+
+    /// Detaches a load-balanced connection from the HTTP process. Returns false if `id` isn't such a connection.
+    @discardableResult func detach(_ id: FlowHandle, _ reason: CloseReason) -> Bool {
+        guard let stream = streams.removeValue(forKey: id) else { return false }
+        stream.link.resetStream(stream.id, reason)
+        return true
+    }
+}
+
+extension Driver {
+    /// Reports the HTTP load balancer's state to the core, if balancing is possible. Launchers of earlier releases can't start
+    /// the HTTP process. With `--beside` or `mesh forward`, the namespaces that sandbox it may be unavailable.
+    func reportBalancerState(_ state: SidecarCore.BalancerState) {
+        guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
+        else { return }
+        submit(.balancing(.state(state)))
+    }
+}

@@ -1,0 +1,178 @@
+import Identity
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+
+/// The HTTP process's end of one stream, which behaves like a non-blocking socket.
+final class HTTPProcessStream {
+    let id: UInt32
+    /// The connection to schedule when a frame arrives, or nil after `close`.
+    var connection: HTTPConnection?
+    /// The callee instance of an upstream: the preferred one until `isOpened` is set, and then the one actually reached.
+    var link: LinkID?
+    var isOpened: Bool = false
+    private(set) var input = ByteBuffer()
+    private(set) var hasReceivedEnd: Bool = false
+    /// Whether the other end has reset the stream. Input that arrived before the reset can still be read.
+    private(set) var isReset: Bool = false
+    /// Whether the stream is fully closed, so that no more frames are sent or received.
+    private(set) var isGone: Bool = false
+
+    private unowned let worker: HTTPWorker
+    private var output = ByteBuffer()
+    private var window: Int = Limits.httpWindowBytes
+    private var consumed: Int = 0
+    private var isFinished: Bool = false
+    private var hasSentEnd: Bool = false
+    private var closedAt: MonotonicTime?
+
+    /// How long input is discarded after `close` before the stream is reset. An immediate reset could destroy the last response.
+    private static let lingerTimeout: MonotonicTime.Duration = .seconds(10)
+
+    init(_ id: UInt32, worker: HTTPWorker) {
+        self.id = id
+        self.worker = worker
+    }
+
+    var hasInput: Bool { input.readableBytes > 0 }
+    /// Whether no more input will arrive.
+    var hasEnded: Bool { hasReceivedEnd || isReset }
+    var isAtEnd: Bool { hasEnded && !hasInput }
+    var unsentByteCount: Int { output.readableBytes }
+    var isCongested: Bool { output.readableBytes > 0 }
+
+    // MARK: Reading
+
+    /// Passes the next input, which may be empty, to `body`. The bytes that it leaves in its argument remain unread.
+    func read<Result>(_ body: (inout UnsafeRawBufferPointer) -> Result) -> Result {
+        let (result, count): (Result, Int) = input.withUnsafeReadableBytes { bytes in
+            let offered: Int = min(bytes.count, Limits.httpReadBytes)
+            var rest = UnsafeRawBufferPointer(start: bytes.baseAddress, count: offered)
+            return (body(&rest), offered - rest.count)
+        }
+        consume(count)
+        return result
+    }
+
+    /// Passes the next input to `body`, and consumes all of it.
+    func consumeInput(_ body: (UnsafeRawBufferPointer) -> Void) {
+        read {
+            body($0)
+            $0 = UnsafeRawBufferPointer(start: nil, count: 0)
+        }
+    }
+
+    private func consume(_ count: Int) {
+        input.moveReaderIndex(forwardBy: count)
+        input.compact()
+        consumed += count
+        guard consumed >= Limits.httpWindowBytes / 4, !isGone else { return }
+        worker.channel.send(.credit(id, consumed))
+        consumed = 0
+    }
+
+    // MARK: Writing
+
+    /// Sends or buffers all of `bytes`. To bound the buffer, stop writing while `isCongested` is true.
+    func write(_ bytes: UnsafeRawBufferPointer) {
+        guard !bytes.isEmpty, !isFinished else { return }
+        guard !isGone else {
+            // As in TCP, writing to a peer that has closed its socket causes a reset.
+            if !isReset { worker.schedule(connection) }
+            isReset = true
+            return
+        }
+        let sent: Int = isCongested ? 0 : send(bytes)
+        if sent < bytes.count { output.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[sent...])) }
+    }
+
+    func write(_ buffer: inout ByteBuffer) {
+        guard buffer.readableBytes > 0 else { return }
+        buffer.withUnsafeReadableBytes(write)
+        buffer.moveReaderIndex(to: buffer.writerIndex)
+        buffer.compact()
+    }
+
+    private func send(_ bytes: UnsafeRawBufferPointer) -> Int {
+        let count: Int = min(bytes.count, window)
+        if count > 0 { worker.channel.send(.data(id, UnsafeRawBufferPointer(rebasing: bytes[..<count]))) }
+        window -= count
+        return count
+    }
+
+    private func flush() {
+        guard !isGone else { return }
+        output.readWithUnsafeReadableBytes(send)
+        output.compact()
+        guard isFinished, !hasSentEnd, !isCongested else { return }
+        hasSentEnd = true
+        worker.channel.send(.end(id))
+        if hasReceivedEnd { removeFromWorker() }
+    }
+
+    // MARK: Closing
+
+    /// Half-closes the stream after the buffered output has been sent.
+    func finish() {
+        isFinished = true
+        flush()
+    }
+
+    /// Half-closes the stream like `finish`, and also discards all input.
+    func close() {
+        connection = nil
+        closedAt = closedAt ?? worker.now
+        consume(input.readableBytes)
+        finish()
+    }
+
+    /// Sends the buffered output, then resets the stream.
+    func reset() {
+        while isCongested {
+            window = Limits.httpWindowBytes
+            flush()
+        }
+        end(.workloadReset)
+    }
+
+    /// Resets the stream immediately, dropping all data in transit.
+    func abort() { end(.protocolError) }
+
+    private func end(_ reason: CloseReason) {
+        if !isGone { worker.channel.send(.reset(id, reason)) }
+        (connection, input, isFinished) = (nil, ByteBuffer(), true)
+        removeFromWorker()
+    }
+
+    private func removeFromWorker() {
+        guard !isGone else { return }
+        (isGone, output) = (true, ByteBuffer())
+        worker.remove(self)
+    }
+
+    // MARK: Receiving from the sidecar
+
+    func receive(_ frame: HTTPProcessFrame) {
+        worker.schedule(connection)
+        switch frame {
+        case .message: break
+        case .data(_, let bytes):
+            input.writeBytes(bytes)
+            guard let closedAt else { return }
+            if worker.now - closedAt > Self.lingerTimeout { reset() } else { consume(bytes.count) }
+        case .credit(_, let count):
+            window += count
+            flush()
+        case .end:
+            hasReceivedEnd = true
+            if hasSentEnd { removeFromWorker() }
+        case .reset(_, let reason):
+            if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
+            // A reset after the end of the stream isn't a failure, because the peer's sidecar may simply have exited. A reset by
+            // the workload itself always is.
+            isReset = !hasReceivedEnd || reason == .workloadReset
+            removeFromWorker()
+        }
+    }
+}

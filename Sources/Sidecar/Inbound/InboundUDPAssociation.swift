@@ -1,0 +1,224 @@
+// A peer's UDP association, delivered to the workload.
+
+import Glibc
+import Identity
+import NIOCore
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Transport
+
+/// Delivers the datagrams from one port of a peer to a port of the workload, using a socket bound to the peer's address.
+///
+/// The workload may reply from a different port and continue the exchange there, as TFTP does (RFC 1350 §4). `LocalUDPDeliverySocket`
+/// supports that.
+///
+/// Only the response to a datagram shows whether anything is listening. If a datagram to the workload's own address is refused
+/// before any reply has arrived, it is resent to 127.0.0.1 in the workload's namespace, and then over IPv6. If all routes refuse
+/// it, or a refusal comes later, the association is closed and the peer's workload is notified.
+final class InboundUDPAssociation: SocketHandler, UDPAssociation {
+    let handle: FlowHandle
+    private var routes: ArraySlice<WorkloadRoute>
+    /// Returns the fallback routes. Nil once they have been moved into `routes`.
+    private var restOfRoutes: (() -> [WorkloadRoute])?
+    private let events: SocketEventDispatcher
+    private let sockets: NamespaceThread
+    private unowned let callerPorts: UDPSourcePortTable
+    private unowned let owner: any UDPAssociationOwner
+
+    private var socket: LocalUDPDeliverySocket?
+    /// The workload's endpoint that the peer originally addressed.
+    private(set) var destination: Endpoint?
+    /// This association's key in `callerPorts`.
+    private var source: Endpoint?
+    /// Writes a datagram to a workload port through the TAP device. Nil if delivery uses a socket.
+    private var frames: (([UInt8], UInt16) -> Void)?
+    /// The workload's other ports that have sent replies.
+    private var others: Set<UInt16> = []
+    /// The workload port to which the peer's datagrams are sent, or nil if the peer has selected a port that hasn't replied.
+    private var target: UInt16?
+    private var link: (any StreamLink)?
+    private var stream = StreamID(number: 0)
+    /// The datagrams to resend if the current route refuses them. Nil once the workload has replied.
+    private var unanswered: [ByteBuffer]? = []
+    private(set) var lastUse = MonotonicTime.current()
+    private var isOver = false
+
+    init(
+        _ handle: FlowHandle, routes: WorkloadRoutes, events: SocketEventDispatcher,
+        sockets: NamespaceThread, callerPorts: UDPSourcePortTable, owner: any UDPAssociationOwner
+    ) {
+        self.handle = handle
+        self.routes = routes.first[...]
+        restOfRoutes = routes.rest
+        self.events = events
+        self.sockets = sockets
+        self.callerPorts = callerPorts
+        self.owner = owner
+    }
+
+    /// Opens a socket for the next route. Returns false if no route is left.
+    func openNextRoute() throws(SystemError) -> Bool {
+        if routes.isEmpty, let rest = restOfRoutes {
+            routes = rest()[...]
+            restOfRoutes = nil
+        }
+        closeSocket()
+        guard let route = routes.popFirst() else { return false }
+        var kind = route.kind
+        kind.use = .datagrams
+        let socket = try sockets.takeSocket(kind)
+        let shares =
+            kind.location == .mesh && !callerPorts.hasAssociation(from: route.source, to: route.destination)
+        if shares { Socket.set(.reuseAddress, on: socket) }
+        let hasOwnPort = Socket.bind(socket, to: route.datagramSource) == 0
+        var code: Int32 = 0
+        if !hasOwnPort {
+            Socket.set(.reuseAddress, to: 0, on: socket)
+            code = Socket.bind(socket, to: Endpoint(route.source.address, 0))
+        }
+        guard code == 0 else {
+            close(socket)
+            throw SystemError("udp to \(route.destination)", code: code)
+        }
+        self.socket = LocalUDPDeliverySocket(socket, isIPv6: kind.isIPv6)
+        guard self.socket != nil,
+            events.watchLevelTriggered(SocketEventDispatcher.input, of: socket, for: self)
+        else {
+            let failure = SystemError("udp to \(route.destination)")
+            closeSocket()
+            throw failure
+        }
+        destination = route.destination
+        target = route.destination.port
+        if shares, hasOwnPort {
+            source = route.source
+            if callerPorts.add(self, from: route.source) { connectToDestination() }
+        }
+        return true
+    }
+
+    /// Configures delivery through the TAP device, using `frames`, instead of a socket.
+    func openViaTAP(
+        from source: Endpoint, to destination: Endpoint, send frames: @escaping ([UInt8], UInt16) -> Void
+    ) {
+        self.source = source
+        self.destination = destination
+        self.frames = frames
+        target = destination.port
+        callerPorts.add(self, from: source)
+    }
+
+    /// Connects the socket to its destination, so that it receives only that destination's replies. Another socket on the same
+    /// source port then receives the rest.
+    func connectToDestination() {
+        if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
+    }
+
+    private func closeSocket() {
+        if let source { callerPorts.remove(self, from: source) }
+        source = nil
+        guard let socket = socket.take() else { return }
+        events.removeHandler(socket.descriptor)
+        close(socket.descriptor)
+    }
+
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+        self.link = link
+        self.stream = stream
+    }
+
+    // MARK: Receiving from the workload
+
+    func handleEvents(_ happened: UInt32) {
+        let room: UnsafeMutableRawBufferPointer = events.scratch
+        // Limit the batch, so that other sockets get a turn.
+        for _ in 0..<64 {
+            switch socket?.receive(into: room) {
+            case .datagram(let count, let port)?:
+                forwardReply(ByteBuffer(bytes: room[..<count]), fromPort: port)
+            case .refused?: return handlePortUnreachable()
+            case .nothing?, nil:
+                if happened & SocketEventDispatcher.failed != 0 { socket?.drainErrorQueue() }
+                return
+            }
+        }
+    }
+
+    func forwardReply(_ bytes: ByteBuffer, fromPort port: UInt16) {
+        guard !isOver, let destination else { return }
+        if port != destination.port, !others.contains(port) {
+            guard others.count < Limits.answeringPortsMaximum else { return }
+            others.insert(port)
+        }
+        lastUse = MonotonicTime.current()
+        unanswered = nil
+        link?.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
+    }
+
+    /// Handles a port-unreachable error: retries on the next route if the workload hasn't replied yet, or else closes the association.
+    private func handlePortUnreachable() {
+        guard let again = unanswered, (try? openNextRoute()) == true else {
+            link?.resetStream(stream, .workloadRefused)
+            return end(.workloadRefused)
+        }
+        unanswered = []
+        for bytes in again { write(bytes) }
+    }
+
+    // MARK: Receiving from the peer
+
+    func receive(_ bytes: ByteBuffer) {}
+
+    func receiveDatagram(_ bytes: ByteBuffer) {
+        guard !isOver else { return }
+        lastUse = MonotonicTime.current()
+        guard let frames else { return write(bytes) }
+        if let target { frames(Array(bytes.readableBytesView), target) }
+    }
+
+    func setDatagramPort(_ port: UInt16) {
+        target = port == destination?.port || others.contains(port) ? port : nil
+    }
+
+    private func write(_ bytes: ByteBuffer) {
+        guard let socket, let destination, let target else { return }
+        if let count = unanswered?.count, count < 4 {
+            // Copy the bytes, because a slice would retain the session's whole read buffer.
+            unanswered?.append(ByteBuffer(bytes: bytes.readableBytesView))
+        }
+        let isSent: Bool = bytes.withUnsafeReadableBytes {
+            socket.send($0, to: Endpoint(destination.address, target))
+        }
+        if !isSent { handlePortUnreachable() }
+    }
+
+    func receiveEndOfStream() { receiveReset(.finished) }
+
+    func receiveReset(_ reason: CloseReason) {
+        guard !isOver else { return }
+        end(reason)
+    }
+
+    func streamDidBecomeWritable() {}
+
+    // MARK: Closing
+
+    func cut(_ reason: CloseReason) {
+        isOver = true
+        closeSocket()
+        link = nil
+    }
+
+    func expire() {
+        guard !isOver else { return }
+        link?.resetStream(stream, .idle)
+        end(.idle)
+    }
+
+    private func end(_ reason: CloseReason) {
+        guard !isOver else { return }
+        cut(reason)
+        owner.flowEnded(self, reason)
+    }
+}

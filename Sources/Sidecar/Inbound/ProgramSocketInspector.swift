@@ -1,0 +1,177 @@
+import CLinuxShims
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// Queries the kernel for the program's listeners and connections.
+final class ProgramSocketInspector {
+    private let driver: Driver
+    private lazy var ownPorts = SelfConnectionRelay(sockets: driver.sockets, events: driver.socketEvents)
+    /// The sock_diag socket, created on first use.
+    private var cachedDiagSocket: Int32?
+    private(set) var processID: Int32?
+    /// Until this deadline, deliveries to a port that has never been open are retried.
+    private(set) var startupDeadline = NIODeadline.distantFuture
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    /// Reports the program's listening ports to the core, if the config enables port detection. Does nothing before the program
+    /// has started or after it has exited.
+    func reportListeningPorts() {
+        guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesDetectedPorts
+        else {
+            return
+        }
+        do throws(SystemError) {
+            let own = driver.core.ownAddress
+            let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Equivalent(of: $0) }
+            let found = try listeningSockets(includingUDP: driver.core.configuration.discoversUDPPorts)
+                .compactMap {
+                    (listener: mesh_listener) -> ProgramListener? in
+                    let isLocal = listener.is_loopback != 0
+                    // Skip UDP sockets that peers can't reach, such as the sockets with which this sidecar delivers datagrams.
+                    guard let kind = FlowProtocol(rawValue: listener.protocol),
+                        kind == .tcp || isLocal
+                            || listener.listeningScope.isReachable(viaIPv4: own, orIPv6: twin),
+                        !isLocal || listener.is_connected == 0
+                    else { return nil }
+                    return ProgramListener(
+                        ServicePort(listener.port, kind), isLocal: isLocal,
+                        isConnected: listener.is_connected != 0)
+                }
+            driver.submit(.listens(found))
+        } catch {
+            driver.logger.error("cannot detect the program's ports: \(error); list them in serves")
+        }
+    }
+
+    /// Returns the program's listening sockets, using sock_diag. Reading /proc/net/tcp would scan all connections, which takes
+    /// milliseconds on a large host.
+    private func listeningSockets(includingUDP hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
+        let socket = try diagSocket()
+        var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
+        let count = mesh_listeners(socket, hasDatagrams ? 1 : 0, &found, Int32(found.count))
+        guard count >= 0 else { throw SystemError("sock_diag") }
+        return found[..<Int(count)].filter {
+            !driver.dns.server.loopbackEndpoints.contains($0.endpoint)
+                && $0.endpoint != driver.http?.ports?.pairs?.endpoint
+                && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
+        }
+    }
+
+    private func diagSocket() throws(SystemError) -> Int32 {
+        if let cachedDiagSocket { return cachedDiagSocket }
+        let socket = try driver.sockets.takeSocket(.diagnosis)
+        cachedDiagSocket = socket
+        return socket
+    }
+
+    /// Returns up to 4,096 of the workload's TCP connections, or none if the kernel can't be queried.
+    func tcpConnections() -> [mesh_connection] {
+        guard let socket = try? diagSocket() else { return [] }
+        var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
+        let count = Int(mesh_connections(socket, &found, Int32(found.count)))
+        return Array(found.prefix(max(0, count)))
+    }
+
+    /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's socket table, because
+    /// the program can't tell a test connection from a real one, and may accept only one.
+    func reportPortState(_ port: ServicePort) {
+        driver.submit(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
+    }
+
+    func reportServedPortStates() {
+        for port in driver.core.configuration.listedServedPorts.sorted() where port.protocol == .tcp {
+            reportPortState(port)
+        }
+    }
+
+    /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
+    func startBesideModeTimeout() {
+        startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
+        reportServedPortStates()
+    }
+
+    /// Returns the served ports that other machines can reach without going through a `--beside` sidecar, or nil if that is unknown.
+    func unprotectedPorts() -> [ServicePort]? {
+        guard let listening = try? listeningSockets(includingUDP: true) else { return nil }
+        let configuration: WorkloadConfiguration = driver.core.configuration
+        return configuration.listedServedPorts.map(configuration.programPort).filter { port in
+            listening.contains {
+                $0.port == port.port && $0.protocol == port.protocol.rawValue
+                    && !$0.endpoint.address.isLoopback
+            }
+        }
+    }
+
+    /// Whether a delivery to this TCP port would reach the program, or nil if unknown.
+    private func isListening(for port: ServicePort) -> Bool? {
+        guard let listening = try? listeningSockets(includingUDP: false),
+            listening.count < Limits.listenersMaximum
+        else { return nil }
+        let place = driver.core.localDestination(of: port)
+        let twin: IPAddress? =
+            driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Equivalent(of: $0) }
+        return listening.contains {
+            $0.port == place.port && $0.listeningScope.isReachable(viaIPv4: place.address, orIPv6: twin)
+        }
+    }
+
+    func acceptsDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
+        guard let socket = try? diagSocket() else { return false }
+        var datagram = mesh_connection(
+            source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
+            source_port: source.port,
+            destination_port: destination.port)
+        return mesh_takes_datagram(socket, &datagram) != 0
+    }
+
+    /// Handles the program's connection to its own address. The program reaches its served port as peers do, even if it listens
+    /// only on 127.0.0.1 or `serves` maps the port to another.
+    func handleConnectionToSelf(_ dialled: Endpoint) {
+        let port = ServicePort(dialled.port, .tcp)
+        reportListeningPorts()
+        let isPublished = driver.core.configuration.publish.contains {
+            $0.callee == nil && $0.target == port.port
+        }
+        guard driver.stage == .ready, driver.core.servedPorts.contains(port) || isPublished,
+            isListening(for: port) == true
+        else { return }
+        do {
+            try ownPorts.expectConnection(
+                at: dialled, leadingTo: driver.core.localDestination(of: port).port,
+                isHTTP: driver.core.configuration.isHTTP(port))
+        } catch {
+            driver.logger.warning(
+                "cannot listen on \(dialled) to connect the program to its own port: \(error)")
+        }
+    }
+
+    func handleStart(of process: Int32) {
+        processID = process
+        startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
+        reportListeningPorts()
+    }
+
+    /// Returns the number of bytes still queued in the exited program's sockets, or nil if the kernel can't be queried.
+    func bytesInClosedSockets() -> Int? {
+        guard let socket = try? diagSocket() else { return nil }
+        return Int(clamping: mesh_closing_bytes(socket))
+    }
+}
+
+extension mesh_listener {
+    fileprivate var listeningScope: ListenerAddress {
+        ListenerAddress(endpoint.address, isIPv6Only: is_ipv6_only != 0)
+    }
+
+    fileprivate var endpoint: Endpoint {
+        let bytes = withUnsafeBytes(of: address) { Array($0.prefix(Int(address_size))) }
+        return Endpoint(IPAddress(bytes) ?? IPAddress(v4: 0), port)
+    }
+}

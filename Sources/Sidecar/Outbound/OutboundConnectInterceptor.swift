@@ -1,0 +1,122 @@
+import Identity
+import Logging
+import NIOCore
+import Primitives
+import SidecarLogic
+import SystemIO
+import Transport
+import Workloads
+
+/// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A connection attempt that finds no listener is
+/// delayed while the callee is asked whether it serves that port.
+final class OutboundConnectInterceptor {
+    private let driver: Driver
+    private(set) lazy var meshListeners = RetainedListenerSockets(sockets: driver.sockets, loop: driver.loop)
+    {
+        [unowned self] in
+        driver.launcher.send($0, $1)
+    }
+    private lazy var listeners = OutboundTCPListeners(events: driver.socketEvents, sockets: meshListeners) {
+        [unowned self] in
+        driver.router.acceptOutbound($0, local: $1, remote: $2)
+    }
+    /// The closures that resume the delayed connection attempts. Each runs once the attempt's callee has been queried.
+    private var heldDials: [HeldDialID: () -> Void] = [:]
+    private var lastHeldDial: UInt64 = 0
+    /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
+    private var kernelHoldsDials = false
+
+    init(_ driver: Driver) { self.driver = driver }
+
+    func listen(_ address: IPAddress, _ port: ServicePort) {
+        // A gateway has no workload network to listen in.
+        guard let network = driver.network else { return }
+        if Endpoint(address, port.port) == driver.range.stateEndpoint {
+            driver.replica.start()
+            return driver.replica.listenForClients()
+        }
+        if network.datapath == .slirp { return driver.tap.addListener(address, port) }
+        do {
+            switch port.protocol {
+            case .tcp: try listeners.listen(Endpoint(address, port.port))
+            case .udp: try driver.datagrams.listen(Endpoint(address, port.port))
+            }
+        } catch {
+            driver.logger.error(
+                """
+                cannot listen on a peer's virtual IP: \(error); \
+                the program cannot reach that peer on port \(port.port)
+                """)
+        }
+    }
+
+    func stopListening(_ address: IPAddress, _ port: ServicePort) {
+        guard !driver.isGateway else { return }
+        if driver.network?.datapath == .slirp { return driver.tap.removeListener(address, port) }
+        switch port.protocol {
+        case .tcp: listeners.stopListening(Endpoint(address, port.port))
+        case .udp: driver.datagrams.withdrawListener(at: Endpoint(address, port.port))
+        }
+    }
+
+    func enableKernelQueueing() { kernelHoldsDials = true }
+
+    /// Stops accepting, and leaves the listeners open for the next sidecar.
+    func handOverListeners() {
+        meshListeners.leaveOpenForNextSidecar()
+        listeners.stopAccepting()
+    }
+
+    /// Delays a connection attempt while its callee is asked whether it serves the port.
+    ///
+    /// - Parameter release: called when the query is over, or immediately at the limit or during shutdown. The closure must check
+    ///   whether a listener now exists.
+    func holdConnectAttempt(_ dial: RefusedConnection, release: @escaping () -> Void) {
+        guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
+        lastHeldDial += 1
+        let id = HeldDialID(number: lastHeldDial)
+        heldDials[id] = release
+        driver.submit(.dialHeld(id, dial))
+    }
+
+    func releaseConnectAttempt(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
+
+    /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
+    func handleQueuedConnectAttempts(_ dials: [QueuedPacket]) {
+        for packet in dials {
+            guard let dial = RefusedConnection(sent: packet.bytes) else {
+                driver.launcher.send(.goOn(packet.number))
+                continue
+            }
+            holdConnectAttempt(dial) { [unowned self] in driver.launcher.send(.goOn(packet.number)) }
+        }
+    }
+
+    /// Passes or drops the packets that the kernel queues in the workload's namespace on both datapaths: pings, multicast, and
+    /// connections to the workload's own address.
+    func filterQueuedPackets(_ packets: [QueuedPacket]) {
+        for packet in packets {
+            var passes = true
+            if let sent = OutgoingIPHeader(packet.bytes), sent.isICMP {
+                passes = driver.core.allowsPing(to: sent.destination)
+                driver.submit(.pinged(sent.destination))
+            } else if let dial = RefusedConnection(sent: packet.bytes) {
+                if dial.flowProtocol == .udp {
+                    driver.submit(.dialRefused(dial))
+                } else {
+                    driver.program.handleConnectionToSelf(dial.destination)
+                }
+            }
+            driver.launcher.send(.verdict(packet.number, passes: passes))
+        }
+    }
+
+    /// Handles connection attempts that the kernel has refused. If the kernel can't queue them, the callee is still queried so
+    /// that a retry can succeed.
+    func handleRefusedConnectAttempts(_ dials: [RefusedConnection]) {
+        for dial in dials {
+            driver.submit(.dialRefused(dial))
+            if !kernelHoldsDials { holdConnectAttempt(dial) {} }
+        }
+    }
+}

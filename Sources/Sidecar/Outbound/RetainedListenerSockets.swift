@@ -1,0 +1,99 @@
+// The sockets in the mesh-side network namespace that listen for the workload's outgoing connections. The launcher holds a copy
+// of each, so that connections made while no sidecar is running wait for the next one instead of being refused.
+
+import Glibc
+import Identity
+import NIOCore
+import Primitives
+import SystemIO
+import Transport
+import Workloads
+
+final class RetainedListenerSockets {
+    private let sockets: NamespaceThread
+    private let loop: any EventLoop
+    private let tell: (SidecarMessage, [Int32]) -> Void
+    private var isKeeping = false
+    private var isLeftOpen = false
+    private var open: [String: Int32] = [:]
+    /// The sockets inherited from the previous sidecar that haven't been claimed by `open` yet.
+    private var left: [String: Int32] = [:]
+
+    private static let backlog: Int32 = 4096
+    /// How long unclaimed inherited sockets stay open. Callees usually report their ports within this time.
+    private static let timeout = TimeAmount.seconds(5)
+
+    /// Creates an empty set of listeners. `tell` sends a message with descriptors to the launcher.
+    init(sockets: NamespaceThread, loop: any EventLoop, tell: @escaping (SidecarMessage, [Int32]) -> Void) {
+        self.sockets = sockets
+        self.loop = loop
+        self.tell = tell
+    }
+
+    /// Returns a socket bound to `endpoint`, which is listening if it is a TCP socket. Release it with `close`.
+    func open(_ endpoint: Endpoint, _ use: SocketKind.SocketPurpose = .streams) throws(SystemError) -> Int32 {
+        let name = RetainedListenerSockets.retentionKey(endpoint, use)
+        let socket: Int32
+        if let known = left.removeValue(forKey: name) {
+            socket = known
+        } else {
+            socket = try sockets.takeSocket(
+                SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
+            var code = Socket.bind(socket, to: endpoint)
+            if code == 0, use == .streams {
+                code = Socket.listen(socket, backlog: RetainedListenerSockets.backlog)
+            }
+            guard code == 0 else {
+                Glibc.close(socket)
+                throw SystemError("listen(\(endpoint))", code: code)
+            }
+            if isKeeping { tell(.keep(name), [socket]) }
+        }
+        open[name] = socket
+        return socket
+    }
+
+    /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the socket.
+    func close(_ endpoint: Endpoint) {
+        let name = RetainedListenerSockets.retentionKey(endpoint, .streams)
+        if let socket = open.removeValue(forKey: name) { closeSocket(name, socket) }
+    }
+
+    private func closeSocket(_ name: String, _ socket: Int32) {
+        guard !isLeftOpen else { return }
+        shutdown(socket, Int32(SHUT_RDWR))
+        Glibc.close(socket)
+        if isKeeping { tell(.release(name), []) }
+    }
+
+    // MARK: Retaining sockets in the launcher
+
+    /// Sends the launcher all current and future sockets. Call this once the launcher has reported that it can retain them.
+    func enableLauncherRetention() {
+        guard !isKeeping else { return }
+        isKeeping = true
+        for (name, socket) in open { tell(.keep(name), [socket]) }
+    }
+
+    /// Leaves all sockets open from now on, so that the next sidecar inherits them along with their pending connections.
+    func leaveOpenForNextSidecar() { isLeftOpen = true }
+
+    /// Stores a socket that the previous sidecar had registered under `name`.
+    func adoptInheritedSocket(_ name: String, _ socket: Int32?) {
+        guard let socket else { return }
+        if left.isEmpty {
+            let bound = NIOLoopBound(self, eventLoop: loop)
+            loop.scheduleTask(in: RetainedListenerSockets.timeout) { bound.value.closeUnclaimed() }
+        }
+        left[name] = socket
+    }
+
+    private func closeUnclaimed() {
+        for (name, socket) in left { closeSocket(name, socket) }
+        left = [:]
+    }
+
+    private static func retentionKey(_ endpoint: Endpoint, _ use: SocketKind.SocketPurpose) -> String {
+        (use == .streams ? "tcp " : "udp ") + endpoint.description
+    }
+}

@@ -1,0 +1,264 @@
+// Forwards UDP from outside the mesh. Each client gets its own socket in the workload's network, and the program sees that
+// socket's address as the sender.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Transport
+import Workloads
+
+/// The UDP associations of outside clients. Must be used only on the port proxy's thread.
+final class PortProxyUDPForwarder {
+    private struct Key: Hashable {
+        var listener: Int
+        var client: Endpoint
+    }
+
+    private final class Association {
+        let key: Key
+        let port: ServicePort
+        let rule: String
+        let since: MonotonicTime
+        /// The client's address, and the host address from which replies are sent.
+        var ends: mesh_datagram_ends
+        /// The socket and destination of the current route, or nil if the route was refused or couldn't be opened.
+        var delivery: (socket: LocalUDPDeliverySocket, destination: Endpoint)?
+        var route = PortProxyRoute.standIn
+        /// Whether the program has replied over the current route.
+        var isAnswered = false
+        /// Whether a "nothing listens" record has been written. Each client gets at most one.
+        var isRefusalRecorded = false
+        var lastUse: MonotonicTime
+        var sent: UInt64 = 0
+        var received: UInt64 = 0
+
+        init(_ key: Key, _ port: ServicePort, rule: String, ends: mesh_datagram_ends, at now: MonotonicTime) {
+            self.key = key
+            self.port = port
+            self.rule = rule
+            self.ends = ends
+            since = now
+            lastUse = now
+        }
+    }
+
+    private unowned let portProxy: PortProxy
+    private var associations: [Key: Association] = [:]
+    private var bySocket: [Int32: Association] = [:]
+    private var nextSweep = MonotonicTime(nanoseconds: 0)
+    private var refused: Set<IPAddress> = []
+    private var eviction = UDPAssociationEvictor()
+
+    init(_ portProxy: PortProxy) { self.portProxy = portProxy }
+
+    var isEmpty: Bool { associations.isEmpty }
+
+    var reports: [OutsideClientReport] {
+        associations.values.map {
+            OutsideClientReport(
+                .opened, client: $0.key.client, port: $0.port, rule: $0.rule, sent: $0.sent,
+                received: $0.received,
+                milliseconds: (MonotonicTime.current() - $0.since).milliseconds)
+        }
+    }
+
+    /// Reads the clients' datagrams.
+    func receiveDatagrams(onListenerAt listener: Int) {
+        let bytes = portProxy.scratch.baseAddress!
+        for _ in 0..<64 {
+            var ends = mesh_datagram_ends()
+            let count = mesh_receive_datagram(
+                portProxy.listeners[listener].descriptor, bytes, PortProxy.scratchBytes, &ends)
+            guard count >= 0 else { return }
+            guard let client = Endpoint(ends),
+                let association = findOrCreateAssociation(listener, client, ends)
+            else {
+                continue
+            }
+            association.lastUse = MonotonicTime.current()
+            association.received &+= UInt64(count)
+            deliver(association, bytes, count)
+        }
+    }
+
+    /// Sends a datagram to the program, trying each route at most once. Starts with the current route, because the program may
+    /// begin listening at any time.
+    private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
+        let isComplete: Bool = association.route == firstRoute(for: association.key.client)
+        for _ in PortProxyRoute.allCases {
+            if association.delivery == nil { openSocket(for: association) }
+            if let (socket, destination) = association.delivery,
+                socket.send(UnsafeRawBufferPointer(start: bytes, count: count), to: destination),
+                association.isAnswered || !socket.takeConnectionRefusedError()
+            {
+                return
+            }
+            advanceRoute(association)
+            if association.route == firstRoute(for: association.key.client) {
+                if isComplete { recordRefusal(of: association) }
+                return
+            }
+        }
+    }
+
+    /// Records that nothing is listening. Without this record the failure would be invisible, because the host's socket accepts
+    /// every datagram and the client gets no ICMP error.
+    private func recordRefusal(of association: Association) {
+        guard !exchange(&association.isRefusalRecorded, with: true) else { return }
+        portProxy.reports.append(
+            OutsideClientReport(
+                .refused(.workloadRefused), client: association.key.client, port: association.port,
+                rule: "nothing listens at \(association.port.port)/udp"))
+    }
+
+    /// Forwards the program's replies on `descriptor` to the client.
+    func forwardReplies(_ descriptor: Int32, hasError: Bool = false) {
+        guard let association = bySocket[descriptor], let (socket, destination) = association.delivery else {
+            return
+        }
+        for _ in 0..<64 {
+            switch socket.receive(into: portProxy.scratch) {
+            case .datagram(let count, destination.port):
+                association.isAnswered = true
+                association.lastUse = MonotonicTime.current()
+                association.sent &+= UInt64(count)
+                _ = mesh_answer_datagram(
+                    portProxy.listeners[association.key.listener].descriptor, portProxy.scratch.baseAddress,
+                    count,
+                    &association.ends)
+            // Drop replies from other ports, because the host has no socket from which to send them.
+            case .datagram: continue
+            case .refused: return advanceRoute(association)
+            case .nothing:
+                if hasError { socket.drainErrorQueue() }
+                return
+            }
+        }
+    }
+
+    /// Forwards the exited program's last replies, then closes every association.
+    func closeAllAssociations() {
+        for descriptor in Array(bySocket.keys) { forwardReplies(descriptor) }
+        for association in Array(associations.values) { end(association, .shutdown) }
+    }
+
+    private func findOrCreateAssociation(_ listener: Int, _ client: Endpoint, _ ends: mesh_datagram_ends)
+        -> Association?
+    {
+        let key = Key(listener: listener, client: client)
+        if let known = associations[key] { return known }
+        guard let entry = portProxy.listeners[listener].entry else { return nil }
+        var decision = portProxy.rules.clientAdmissionDecision(entryIndex: entry, client: client.address)
+        if decision.isAllowed, !makeRoomForAssociation() {
+            decision = .deny("too many new UDP clients in one second", .limit)
+        }
+        let port = ServicePort(portProxy.rules.entries[entry].publication.target, .udp)
+        guard decision.isAllowed else {
+            if refused.count < 1_024, refused.insert(client.address).inserted {
+                portProxy.reports.append(
+                    OutsideClientReport(
+                        .refused(decision.reason), client: client, port: port, rule: decision.rule))
+            }
+            return nil
+        }
+        let association = Association(key, port, rule: decision.rule, ends: ends, at: MonotonicTime.current())
+        association.route = firstRoute(for: client)
+        associations[key] = association
+        portProxy.reports.append(
+            OutsideClientReport(.opened, client: client, port: port, rule: decision.rule))
+        return association
+    }
+
+    private func makeRoomForAssociation() -> Bool {
+        guard associations.count >= Limits.associationsMaximum else { return true }
+        for association in eviction.selectIdleAssociations(
+            from: associations.values.map { ($0, $0.lastUse) }, at: .current())
+        {
+            end(association, .idle)
+        }
+        return associations.count < Limits.associationsMaximum
+    }
+
+    private func firstRoute(for client: Endpoint) -> PortProxyRoute {
+        guard portProxy.servesSites else { return .standIn }
+        return portProxy.clientSources.keepsRealAddress(client) ? .client : .loopback
+    }
+
+    /// Advances to the next route after a refusal. If the refused route had worked before, the search restarts from the first.
+    private func advanceRoute(_ association: Association) {
+        let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
+        association.route = next ?? firstRoute(for: association.key.client)
+        association.isAnswered = false
+        closeSocket(of: association)
+    }
+
+    private func openSocket(for association: Association) {
+        guard
+            let way = portProxy.clientSources.workloadRoute(
+                for: association.key.client, by: association.route, to: association.port.port)
+        else { return }
+        var kind = way.kind
+        kind.use = .datagrams
+        guard let descriptor = try? portProxy.sockets.takeSocket(kind) else { return }
+        if Socket.bind(descriptor, to: way.datagramSource) != 0 {
+            _ = Socket.bind(descriptor, to: Endpoint(way.source.address, 0))
+        }
+        guard let socket = LocalUDPDeliverySocket(descriptor, isIPv6: kind.isIPv6) else { return }
+        association.delivery = (socket, way.destination)
+        bySocket[descriptor] = association
+        _ = mesh_epoll_want(portProxy.epoll, descriptor, UInt32(MESH_READY_IN), 0)
+    }
+
+    private func closeSocket(of association: Association) {
+        guard let descriptor = association.delivery.take()?.socket.descriptor else { return }
+        bySocket[descriptor] = nil
+        Glibc.close(descriptor)
+    }
+
+    private func end(_ association: Association, _ reason: CloseReason) {
+        closeSocket(of: association)
+        associations[association.key] = nil
+        portProxy.reports.append(
+            OutsideClientReport(
+                .closed(reason), client: association.key.client, port: association.port,
+                rule: association.rule,
+                sent: association.sent, received: association.received,
+                milliseconds: (MonotonicTime.current() - association.since).milliseconds))
+    }
+
+    func reauthorizeClients() {
+        refused = []
+        for association in Array(associations.values) {
+            let entry = portProxy.listeners[association.key.listener].entry
+            let decision =
+                entry.map {
+                    portProxy.rules.clientAdmissionDecision(
+                        entryIndex: $0, client: association.key.client.address)
+                }
+                ?? Decision.unpublished
+            if !decision.isAllowed { end(association, decision.reason) }
+        }
+    }
+
+    func expireIdleAssociations(at now: MonotonicTime) {
+        guard !associations.isEmpty, now >= nextSweep else { return }
+        nextSweep = now + .seconds(5)
+        for association in Array(associations.values)
+        where now - association.lastUse >= Limits.associationIdle {
+            end(association, .idle)
+        }
+    }
+}
+
+extension Endpoint {
+    init?(_ ends: mesh_datagram_ends) {
+        let endpoint = withUnsafeBytes(of: ends.peer) {
+            Endpoint(raw: UnsafeRawBufferPointer(rebasing: $0[..<Int(min(28, ends.peer_size))]))
+        }
+        guard let endpoint else { return nil }
+        self = endpoint
+    }
+}

@@ -1,0 +1,109 @@
+// An outbound flow whose socket is shared with (lent to) the callee's sidecar, which copies its data.
+//
+// This sidecar can still close the flow immediately on its own, and read the kernel's byte counts.
+
+import CLinuxShims
+import Glibc
+import Identity
+import NIOCore
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Transport
+
+final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
+    let handle: FlowHandle
+    private unowned let owner: any FlowOwner
+    /// The socket's descriptor, or -1 once it is closed.
+    private(set) var socket: Int32
+    private var link: (any StreamLink)?
+    private var stream = StreamID(number: 0)
+    private var account: PassedSocketReport?
+    /// The final byte counts.
+    private var counted: (sent: UInt64, received: UInt64)?
+
+    /// Creates a flow that takes ownership of `socket`, the workload's connection.
+    init(_ socket: Int32, handle: FlowHandle, owner: any FlowOwner) {
+        self.socket = socket
+        self.handle = handle
+        self.owner = owner
+    }
+
+    deinit { if socket >= 0 { close(socket) } }
+
+    /// Attaches the flow to its stream. Must be called before the socket is passed to the callee's sidecar.
+    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+        self.link = link
+        self.stream = stream
+        // Clear reset-on-close if the peer runs an earlier release. Such a peer would take the option to mean that this sidecar
+        // wants a reset, and would never clear it.
+        if !link.finishesStreams { Socket.setResetOnClose(socket, false) }
+    }
+
+    func cut(_ reason: CloseReason) {
+        guard socket >= 0 else { return }
+        counted = counted ?? byteCounts()
+        link = nil
+        // Don't reset a finished flow: the other sidecar has sent the FIN, or this sidecar's program has exited.
+        if reason != .finished { _ = mesh_reset(socket) }
+        close(socket)
+        socket = -1
+    }
+
+    // MARK: After the program's exit
+
+    var undeliveredByteCount: Int { socket < 0 ? 0 : Socket.unreadByteCount(of: socket) }
+
+    func closeIfFullyDelivered() -> Bool {
+        guard let link, link.finishesStreams, link.isStreamAccepted(stream),
+            readKernelCounters()?.end != MESH_PEER_GOES_ON,
+            undeliveredByteCount == 0
+        else { return false }
+        link.resetStream(stream, .finished)
+        // Create the final `PassedSocketReport` locally instead of waiting for the callee's sidecar to send it.
+        account = PassedSocketReport(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
+        receiveReset(.finished)
+        return true
+    }
+
+    // MARK: Byte counts
+
+    var bytesSent: UInt64 { (counted ?? byteCounts()).sent }
+    var bytesReceived: UInt64 { (counted ?? byteCounts()).received }
+    var answerLatency: MonotonicTime.Duration? { account?.answerLatency }
+
+    /// Returns the number of bytes that the workload has sent and received, from the kernel's counters.
+    private func byteCounts() -> (sent: UInt64, received: UInt64) {
+        guard let (toWorkload, fromWorkload, end) = readKernelCounters() else { return (0, 0) }
+        let hasEnded =
+            end == MESH_PEER_END_UNKNOWN ? account?.hasCallerEnded == true : end == MESH_PEER_HAS_ENDED
+        return (fromWorkload - (hasEnded && fromWorkload > 0 ? 1 : 0), toWorkload)
+    }
+
+    private func readKernelCounters() -> (toWorkload: UInt64, fromWorkload: UInt64, end: mesh_peer_end)? {
+        var toWorkload = UInt64(0)
+        var fromWorkload = UInt64(0)
+        var end = MESH_PEER_GOES_ON
+        guard mesh_count_bytes(socket, &toWorkload, &fromWorkload, &end) == 0 else { return nil }
+        return (toWorkload, fromWorkload, end)
+    }
+
+    // MARK: Receiving from the peer
+
+    func receive(_ bytes: ByteBuffer) {}
+    func receiveDatagram(_ bytes: ByteBuffer) {}
+    func receiveEndOfStream() {}
+    func streamDidBecomeWritable() {}
+
+    /// Records the final byte counts when the callee's sidecar reports that it has stopped forwarding.
+    func handlePassedSocketReport(_ account: PassedSocketReport) {
+        self.account = account
+        if socket >= 0 { counted = byteCounts() }
+    }
+
+    func receiveReset(_ reason: CloseReason) {
+        guard socket >= 0 else { return }
+        owner.flowEnded(self, reason)
+        cut(reason)
+    }
+}

@@ -1,0 +1,153 @@
+// The guest tokens that a manager has created. Other hosts know them as `SharedGuestToken`s. Guests themselves are never
+// stored: a guest renews its certificate by joining again with the same key.
+//
+// On disk: `[1, [[hash of the proof, [pattern…], created, expires, cancelled, bundle]…]]`.
+
+import Identity
+import Primitives
+
+package struct GuestTokenRegistry: Equatable, Sendable {
+    package struct Token: Hashable, Sendable {
+        let proofHash: [UInt8]
+        /// The patterns of the workloads that guests with this token may run.
+        package let names: [IdentityPattern]
+        package let created: WallTime
+        package let expires: WallTime
+        package var isCancelled: Bool = false
+        /// The trust bundle whose hash is in the token.
+        package let bundle: [UInt8]
+
+        package var id: [UInt8] { Token.id(ofProofHash: proofHash) }
+
+        static func id(ofProofHash hash: [UInt8]) -> [UInt8] { Array(hash.prefix(16)) }
+
+        package func isActive(at now: WallTime) -> Bool { !isCancelled && now < expires }
+
+        /// Whether the token is in the last tenth of its lifetime.
+        package func expiresSoon(at now: WallTime) -> Bool {
+            isActive(at: now)
+                && (expires.milliseconds - now.milliseconds) < (expires.milliseconds - created.milliseconds)
+                    / 10
+        }
+    }
+
+    /// The tokens, oldest first. Inactive tokens are retained while there is room, so that their guests can be told why they are
+    /// refused.
+    package private(set) var tokens: [Token] = []
+
+    package init() {}
+
+    /// Throws if `names` is empty or matches mesh's own workloads, which would let a guest take part in scheduling.
+    package static func validateWorkloadPatterns(_ names: [IdentityPattern]) throws(JoinRefusal) {
+        guard !names.isEmpty else { throw .noGuestNames }
+        for pattern in names
+        where pattern.namespace == .any || pattern.namespace == IdentityPattern.meshOwn.namespace {
+            throw .notForGuests(pattern)
+        }
+    }
+
+    package mutating func addToken(
+        _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
+        bundle: [UInt8], at now: WallTime
+    ) throws(JoinRefusal) {
+        try GuestTokenRegistry.validateWorkloadPatterns(names)
+        tokens.removeAll { $0.proofHash == proofHash }
+        if tokens.count >= Limits.guestTokensMaximum {
+            guard let oldest = tokens.firstIndex(where: { !$0.isActive(at: now) }) else {
+                throw .tooManyGuestTokens
+            }
+            tokens.remove(at: oldest)
+        }
+        tokens.append(
+            Token(proofHash: proofHash, names: names, created: now, expires: now + life, bundle: bundle))
+    }
+
+    package mutating func cancelTokens(where isCancelled: (_ id: [UInt8]) -> Bool) {
+        for index in tokens.indices where isCancelled(tokens[index].id) { tokens[index].isCancelled = true }
+    }
+
+    /// Returns the guest token that `proof` belongs to, or nil if it isn't one of this manager's guest tokens.
+    package func token(matchingProof proof: [UInt8]) -> Token? {
+        let hash: [UInt8] = SHA256.hash(proof)
+        return tokens.first { $0.proofHash == hash }
+    }
+}
+
+extension GuestTokenRegistry.Token {
+    /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
+    package func guestCertificateContents(
+        _ request: IssuerCertificateRequest, to domain: String,
+        for life: MonotonicTime.Duration = Limits.guestLifetime,
+        serial: UInt64, at now: WallTime
+    ) throws(JoinRefusal) -> CertificateContents {
+        guard !isCancelled else { throw .guestTokenCancelled }
+        guard now < expires else { throw .guestTokenExpired(expires) }
+        var contents = CertificateContents(
+            kind: .issuer, trustDomain: domain, subject: .host(Self.guestName(for: request)),
+            signingKey: request.issuerKey,
+            notBefore: now - Limits.certificateBackdating, notAfter: now + min(life, Limits.guestLifetime),
+            serial: serial)
+        contents.names = names
+        contents.labels = [Certificate.guestLabel: id.hex]
+        return contents
+    }
+
+    /// Returns the guest's name: its hostname with a suffix derived from its key, because containers often share a hostname. A
+    /// renewal keeps the name.
+    private static func guestName(for request: IssuerCertificateRequest) -> String {
+        let suffix: String = "-" + request.issuerKey.keyID.prefix(4).hex
+        return request.host.hasSuffix(suffix)
+            ? request.host : request.host.prefix(Limits.nameBytesMaximum - suffix.count) + suffix
+    }
+}
+
+// MARK: - Encoding
+
+extension GuestTokenRegistry.Token {
+    var item: CBOR {
+        .array([
+            .bytes(proofHash), .texts(names.map(\.description)), created.item, expires.item,
+            .bool(isCancelled), .bytes(bundle),
+        ])
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "guest token", atLeast: 6)
+        try self.init(
+            proofHash: fields.bytes(0, count: 32), names: fields.identityPatterns(1),
+            created: fields.wallTime(2),
+            expires: fields.wallTime(3), isCancelled: fields.bool(4), bundle: fields.bytes(5))
+    }
+}
+
+extension GuestTokenRegistry {
+    package func encoded() -> [UInt8] { CBOR.array([.unsigned(1), .array(tokens.map(\.item))]).encoded() }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "guest tokens")
+        try file.require(schema == 1)
+        tokens = try file.array(0, atMost: Limits.guestTokensMaximum).map(Token.init)
+    }
+
+    /// Encodes the node's file of guest token secrets: `[1, [secret…]]`.
+    package static func encoded(secrets: [InvitationSecret]) -> [UInt8] {
+        CBOR.array([.unsigned(1), .byteStrings(secrets.map(\.bytes))]).encoded()
+    }
+
+    package static func decodeSecrets(_ bytes: [UInt8]) throws(CBORError) -> [InvitationSecret] {
+        let (schema, file) = try CBORFields.decodeMessage(bytes, of: "secrets of guest tokens")
+        try file.require(schema == 1)
+        return try file.list(0, atMost: Limits.guestTokensMaximum) {
+            $0.asBytes.flatMap(InvitationSecret.init)
+        }
+    }
+}
+
+extension Limits {
+    /// The maximum number of guest tokens per manager.
+    package static let guestTokensMaximum: Int = 256
+    package static let guestRegisterBytes: Int = 8 << 20
+    package static let guestTokenLife: MonotonicTime.Duration = .seconds(365 * 86_400)
+    /// The lifetime of a guest's issuer certificate. Hosts of earlier releases accept a cancelled guest for this long.
+    package static let guestLifetime: MonotonicTime.Duration = .seconds(86_400)
+}

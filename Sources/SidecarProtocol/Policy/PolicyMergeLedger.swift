@@ -1,0 +1,179 @@
+// Lossless merging of policies that were signed concurrently, on hosts that couldn't communicate.
+//
+// Theory of operation
+//
+//   A lock or revocation can be added, withdrawn and added again. The number of these changes (turns) shows which of
+//   two policies has the later state, and an odd number means that the entry is active. An entry that was never
+//   withdrawn needs no count. Merging takes the greater count of each entry, so the order of merges doesn't matter.
+//
+//   The mode, rules, splits and other settings of a policy file are merged as a unit: the last ones signed win.
+//
+//   A release that doesn't know the ledger copies it unchanged into the next policy, which the ledger's epoch
+//   reveals. Such a policy simply replaces the earlier ones.
+
+import Identity
+import Primitives
+
+package struct PolicyMergeLedger: Hashable, Sendable {
+    package struct ChangeCount: Hashable, Sendable {
+        package var count: UInt64
+        /// The expiry of a lock, after which its change count is discarded. Nil for a revocation.
+        package var until: WallTime?
+    }
+
+    /// The epoch of the policy that the ledger was written for.
+    package var epoch: UInt64
+    /// When the current rules were signed.
+    package var rulesSince: WallTime
+    /// The change counts of locks and revocations that have ever been withdrawn, keyed by `PolicyDocument.ledgerEntryID(of:)`.
+    package var turns: [[UInt8]: ChangeCount] = [:]
+
+    package init(epoch: UInt64, rulesSince: WallTime) {
+        self.epoch = epoch
+        self.rulesSince = rulesSince
+    }
+}
+
+extension PolicyDocument {
+    /// Whether the policy has an up-to-date merge ledger, which shows that its signer's release supports ledgers.
+    package var hasLedger: Bool { ledger?.epoch == epoch }
+
+    package var rulesSince: WallTime { ledger?.rulesSince ?? issuedAt }
+
+    /// Returns a revocation's ledger ID. It depends only on the subject, so revocations that differ in their reason are the same entry.
+    private static func ledgerEntryID(of revocation: PolicyRevocation) -> [UInt8] {
+        Array(SHA256.hash(Array("revocation \(revocation.subject)".utf8)).prefix(16))
+    }
+
+    private static func ledgerEntryID(of lock: PolicyLock) -> [UInt8] {
+        Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
+    }
+
+    /// The change counts of all entries that the policy knows, including its current locks and revocations.
+    private var changeCounts: [[UInt8]: PolicyMergeLedger.ChangeCount] {
+        var turns = ledger?.turns ?? [:]
+        var named: Set<[UInt8]> = []
+        func markEntryActive(_ id: [UInt8], until: WallTime?) {
+            named.insert(id)
+            let count = turns[id]?.count ?? 0
+            turns[id] = PolicyMergeLedger.ChangeCount(count: count | 1, until: until)
+        }
+        for revocation in revocations {
+            markEntryActive(PolicyDocument.ledgerEntryID(of: revocation), until: nil)
+        }
+        for lock in locks { markEntryActive(PolicyDocument.ledgerEntryID(of: lock), until: lock.until) }
+        for (id, known) in turns where known.count % 2 == 1 && !named.contains(id) {
+            turns[id]?.count = known.count + 1
+        }
+        return turns
+    }
+
+    /// Whether both policies agree in everything that a policy file sets.
+    package func hasSameRules(as other: PolicyDocument) -> Bool {
+        mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
+            && rules == other.rules && channelRules == other.channelRules
+            && requestRules == other.requestRules && splits == other.splits
+            && freshnessKeys == other.freshnessKeys
+    }
+
+    /// Returns whether this policy can replace `earlier` without losing any of its changes.
+    func includesAllChanges(of earlier: SignedPolicy) -> Bool {
+        if settles.contains(earlier.head) { return true }
+        let document = earlier.document
+        guard rulesSince > document.rulesSince || hasSameRules(as: document) else { return false }
+        let known = changeCounts
+        return document.changeCounts.allSatisfy { id, turns in
+            (turns.until ?? .latest) <= issuedAt || (known[id]?.count ?? 0) >= turns.count
+        }
+    }
+
+    /// Merges policies into one with all active locks and revocations and the most recently signed rules. Returns nil if there is
+    /// no valid policy.
+    package static func merged(_ policies: [SignedPolicy]) -> PolicyDocument? {
+        let ordered = policies.validPolicies.sorted { left, right in
+            let one = left.document
+            let other = right.document
+            guard one.rulesSince == other.rulesSince else { return one.rulesSince > other.rulesSince }
+            guard one.epoch == other.epoch else { return one.epoch > other.epoch }
+            return right.head.hash.lexicographicallyPrecedes(left.head.hash)
+        }
+        guard var joined = ordered.first?.document else { return nil }
+        guard ordered.count > 1 else { return joined }
+        var turns: [[UInt8]: PolicyMergeLedger.ChangeCount] = [:]
+        for policy in ordered {
+            turns.merge(policy.document.changeCounts) { $0.count >= $1.count ? $0 : $1 }
+        }
+        joined.revocations = []
+        joined.locks = []
+        var named: Set<[UInt8]> = []
+        func claimActiveEntry(_ id: [UInt8]) -> Bool {
+            (turns[id]?.count ?? 0) % 2 == 1 && named.insert(id).inserted
+        }
+        for document in ordered.map(\.document) {
+            joined.revocations += document.revocations.filter {
+                claimActiveEntry(PolicyDocument.ledgerEntryID(of: $0))
+            }
+            joined.locks += document.locks.filter { claimActiveEntry(PolicyDocument.ledgerEntryID(of: $0)) }
+        }
+        joined.epoch = ordered.map(\.document.epoch).max() ?? joined.epoch
+        joined.ledger = PolicyMergeLedger(epoch: joined.epoch, rulesSince: joined.rulesSince)
+        joined.ledger?.turns = turns.filter { $0.value.count > 1 }
+        return joined
+    }
+
+    /// Makes this document the successor of all policies in `held`. Any of their locks and revocations that it omits count as
+    /// withdrawn.
+    ///
+    /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
+    package mutating func prepareAsSuccessor(of held: [SignedPolicy], rulesChangedAt rulesSince: WallTime?) {
+        let former = PolicyDocument.merged(held)
+        epoch = (held.map(\.document.epoch).max() ?? 0) + 1
+        var since = rulesSince ?? former?.rulesSince ?? issuedAt
+        if rulesSince != nil, let former { since = max(since, former.rulesSince + .milliseconds(1)) }
+        var next = PolicyMergeLedger(epoch: epoch, rulesSince: since)
+        next.turns = former?.changeCounts ?? [:]
+        ledger = next
+        next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
+        ledger = next
+        // List the replaced policies in `settles`, so that earlier releases that hold any of them accept this one instead.
+        var heads = held.map(\.head)
+        for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
+        where !heads.contains(head) {
+            heads.append(head)
+        }
+        settles = Array(heads.prefix(Limits.policySettlesMaximum))
+    }
+}
+
+// MARK: - Encoding
+
+extension PolicyMergeLedger {
+    var item: CBOR {
+        .array([
+            .unsigned(epoch), rulesSince.item,
+            .array(
+                turns.keys.sorted { $0.lexicographicallyPrecedes($1) }.compactMap { id in
+                    turns[id].map { PolicyMergeLedger.encodeChangeCount(id, $0) }
+                }),
+        ])
+    }
+
+    private static func encodeChangeCount(_ id: [UInt8], _ turns: ChangeCount) -> CBOR {
+        guard let until = turns.until else { return .array([.bytes(id), .unsigned(turns.count)]) }
+        return .array([.bytes(id), .unsigned(turns.count), until.item])
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "ledger", count: 3)
+        try self.init(epoch: fields.unsigned(0), rulesSince: fields.wallTime(1))
+        for item in try fields.array(2, atMost: Limits.policyRevocationsMaximum) {
+            let row = try CBORFields(array: item, of: "ledger", atMost: 3)
+            turns[try row.bytes(0, count: 16)] = try ChangeCount(
+                count: row.unsigned(1, in: 2...UInt64(UInt32.max)), until: row.has(2) ? row.wallTime(2) : nil)
+        }
+    }
+}
+
+extension WallTime {
+    fileprivate static let latest = WallTime(milliseconds: .max)
+}

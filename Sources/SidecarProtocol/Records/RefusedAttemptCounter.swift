@@ -1,0 +1,74 @@
+// Deduplicates a workload's refused attempts: each distinct refusal is recorded once, and its repeats are counted.
+
+import Primitives
+
+package struct RefusedAttemptCounter: Sendable {
+    package struct Entry: Sendable {
+        /// The record of the first occurrence, with the count so far.
+        package fileprivate(set) var record: FlowRecord
+        package fileprivate(set) var last: WallTime
+
+        package var count: UInt64 { record.attempt?.count ?? 1 }
+    }
+
+    private struct Key: Hashable {
+        var name: String
+        var rule: String
+    }
+
+    private var entries: [Key: Entry] = [:]
+    private let room: Int
+
+    package init(room: Int = Limits.refusalsMaximum) { self.room = room }
+
+    /// The entries, with the most recently refused first.
+    package var sorted: [Entry] {
+        entries.values.sorted {
+            ($0.last.milliseconds, $0.record.attempt?.name ?? "")
+                > ($1.last.milliseconds, $1.record.attempt?.name ?? "")
+        }
+    }
+
+    /// Once the table is full, further refusals are counted together under this name.
+    package static let others = "others"
+
+    /// Counts a refusal.
+    ///
+    /// - Parameter isSecondHalf: whether the attempt accompanies another, as an AAAA query accompanies an A query, and so doesn't
+    ///   count as a repeat.
+    /// - Returns: the record to write, or nil for a repeat.
+    package mutating func countRefusal(_ record: FlowRecord, isCompanionQuery isSecondHalf: Bool = false)
+        -> FlowRecord?
+    {
+        guard let attempt = record.attempt else { return record }
+        var record = record
+        var key = Key(name: attempt.name, rule: record.rule)
+        if entries[key] == nil, entries.count >= room {
+            key = Key(name: RefusedAttemptCounter.others, rule: "")
+            record.attempt?.name = RefusedAttemptCounter.others
+        }
+        guard entries[key] == nil else {
+            if !isSecondHalf { entries[key]?.record.attempt?.count += 1 }
+            entries[key]?.last = record.time
+            return nil
+        }
+        entries[key] = Entry(record: record, last: record.time)
+        return record
+    }
+
+    /// Returns a record with the total count for each refusal that occurred more than once, and empties the table.
+    package mutating func takeRepeatedRefusalRecords() -> [FlowRecord] {
+        defer { entries = [:] }
+        return sorted.reversed().filter { $0.count > 1 }.map { entry in
+            var record = entry.record
+            record.event = .repeated
+            record.time = entry.last
+            return record
+        }
+    }
+}
+
+extension Limits {
+    /// The maximum number of distinct refused names and ports that are tracked for one workload.
+    package static let refusalsMaximum = 256
+}

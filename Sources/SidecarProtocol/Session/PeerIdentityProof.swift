@@ -1,0 +1,86 @@
+// The proof of identity that each side sends in a handshake: the responder in message 2, and the initiator in message 3.
+
+import Identity
+import Primitives
+
+/// A handshake payload, encoded as a canonical CBOR map with these keys: 0 and 1, the version range; 2, the leaf; 3, its chain
+/// (one issuer); 64, any additional record ciphers; 66, the ML-KEM key or ciphertext. Nodes add 100, the statements about
+/// managers, and 180, the sender's time.
+struct PeerIdentityProof {
+    var versions: ClosedRange<UInt8>
+    var certificate: [UInt8]
+    /// The issuer's certificate.
+    var issuer: [UInt8]
+    var ciphers: RecordCiphers
+    /// The responder's ML-KEM encapsulation key, or the initiator's ciphertext. See `HybridKeyAgreement`.
+    var encapsulation: [UInt8]?
+    var statements: [[UInt8]] = []
+    var time: WallTime?
+
+    init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers = []) {
+        self.versions = versions
+        self.ciphers = ciphers
+        certificate = credential.certificate.encoded
+        issuer = credential.chain.first?.encoded ?? []
+    }
+
+    var encoded: [UInt8] {
+        var fields = CBORFields()
+        fields[0] = .unsigned(UInt64(versions.lowerBound))
+        fields[1] = .unsigned(UInt64(versions.upperBound))
+        fields[2] = .bytes(certificate)
+        fields[3] = .array([.bytes(issuer)])
+        if !ciphers.isEmpty { fields[64] = .unsigned(ciphers.rawValue) }
+        fields[66] = encapsulation.map { .bytes($0) }
+        if !statements.isEmpty { fields[100] = .byteStrings(statements) }
+        if let time { fields[180] = time.item }
+        return fields.item.encoded()
+    }
+
+    init(parsing payload: [UInt8]) throws(SessionError) {
+        do throws(CBORError) {
+            let fields = try CBORFields(CBOR(canonical: payload), of: "handshake payload")
+            let lowest: UInt8 = try fields.integer(0, "lowest version")
+            let highest: UInt8 = try fields.integer(1, "highest version")
+            guard lowest <= highest else { throw CBORError.unexpected(field: "versions") }
+            versions = lowest...highest
+            certificate = try fields.bytes(2, "certificate")
+            // The chain must consist of exactly one issuer, because the reader already has the root.
+            let issuers = try fields.byteStrings(3, "chain")
+            guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
+            issuer = issuers[0]
+            ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
+            if fields.has(66) { encapsulation = try fields.bytes(66, "ML-KEM") }
+            if fields.has(100) { statements = try fields.byteStrings(100, "statements") }
+            time = fields[180]?.asWallTime
+        } catch { throw .handshakePayload(error) }
+    }
+
+    /// Returns the peer's identity, after verifying that its certificate belongs to this domain, is currently valid, and contains
+    /// the handshake's static key.
+    ///
+    /// - Parameters:
+    ///   - staticKey: the key that the handshake authenticated.
+    ///   - expected: the identity that the peer must have, if known.
+    func verifiedIdentity(
+        by bundle: TrustBundle, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
+        at now: WallTime
+    ) throws(SessionError) -> VerifiedIdentity {
+        let leaf: Certificate
+        let signer: Certificate
+        do {
+            leaf = try Certificate(canonical: certificate)
+            signer = try Certificate(canonical: issuer)
+        } catch { throw .untrusted("\(error)") }
+        let verified: VerifiedIdentity
+        do {
+            verified = try bundle.verify(
+                CertificateChain(leaf: leaf, issuer: signer), at: now, staticKey: staticKey)
+        } catch { throw .untrusted("\(error)") }
+        if let expected, verified.identity.subject != expected {
+            let wanted = SPIFFEIdentity(trustDomain: bundle.trustDomain, subject: expected)
+            throw .otherIdentity(expected: "\(wanted)", found: "\(verified.identity)")
+        }
+        return verified
+    }
+}
