@@ -11,8 +11,8 @@ package enum NodeProgram {
     /// Runs the mode that the arguments select, and returns the exit code if that mode returns.
     private static func runAndReturnExitCode(_ arguments: [String]) -> Int32 {
         switch Array(arguments.dropFirst()) {
-        case []: return Daemon.run(isForeground: false)
-        case ["--foreground"]: return Daemon.run(isForeground: true)
+        case []: return NodeDaemon.run(isForeground: false)
+        case ["--foreground"]: return NodeDaemon.run(isForeground: true)
         case ["issuer"]: return IssuerProgram.run()
         case ["rendezvous"]: return RendezvousProgram.run()
         case ["--help"], ["-h"]:

@@ -26,7 +26,7 @@ struct GuestHostSelector: Sendable {
     init(name: String) { self.name = name }
 
     /// Returns the next time at which the result of `addresses` may change without any other event.
-    func nextChange(after now: MonotonicTime) -> MonotonicTime? {
+    func nextReselectionTime(after now: MonotonicTime) -> MonotonicTime? {
         guard let start = connectedSince.map({ $0 + Self.moveDelay }) else {
             return now < pausedUntil ? pausedUntil : nil
         }
@@ -34,7 +34,9 @@ struct GuestHostSelector: Sendable {
     }
 
     /// Cancels the pause in dialling, for example because hosts may accept the guest's new certificate.
-    mutating func endPause() { (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0)) }
+    mutating func resumeDialling() {
+        (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0))
+    }
 
     private mutating func recordDisconnection(at now: MonotonicTime) {
         guard let since = connectedSince.take() else { return }
@@ -46,8 +48,9 @@ struct GuestHostSelector: Sendable {
     /// Returns the addresses to dial or stay connected to, in order of preference.
     ///
     /// - Parameter linked: the dialled addresses of each connected host.
-    mutating func addresses(
-        hosts: [KnownHost], seeds: [String], linked: [String: [String]], at now: MonotonicTime
+    mutating func addressesToDial(
+        hosts: [KnownHost], seeds: [String], connectedAddresses linked: [String: [String]],
+        at now: MonotonicTime
     ) -> [String] {
         // Skip addresses that a host without guest support also announces. Hosts may have the same address on their container
         // networks, and a host of an earlier release would list the guest as a host.

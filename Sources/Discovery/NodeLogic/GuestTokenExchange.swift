@@ -10,7 +10,7 @@ import SidecarProtocol
 package struct GuestTokenExchange {
     package typealias Neighbour = TopicTable.Neighbour
 
-    package enum Result: Equatable {
+    package enum ExchangeOutcome: Equatable {
         case reply([GuestTokenMessage])
         /// A complete token, whose signature isn't checked yet.
         case token(SharedGuestToken)
@@ -21,7 +21,7 @@ package struct GuestTokenExchange {
 
     package init() {}
 
-    package static func offers(of tokens: [SharedGuestToken]) -> [GuestTokenMessage] {
+    package static func offerMessages(for tokens: [SharedGuestToken]) -> [GuestTokenMessage] {
         stride(from: 0, to: tokens.count, by: GuestTokenMessage.idsMaximum).map {
             .offer(tokens[$0...].prefix(GuestTokenMessage.idsMaximum).map(\.recordID))
         }
@@ -30,13 +30,13 @@ package struct GuestTokenExchange {
     package mutating func receive(
         _ message: GuestTokenMessage, from neighbour: Neighbour, _ store: GuestTokenStore
     )
-        -> Result
+        -> ExchangeOutcome
     {
         switch message {
         case .offer(let ids):
             let missing: [[UInt8]] = ids.filter { store.record($0) == nil }
             return .reply(missing.isEmpty ? [] : [.fetch(missing)])
-        case .fetch(let ids): return .reply(ids.compactMap(store.record).flatMap(Self.parts))
+        case .fetch(let ids): return .reply(ids.compactMap(store.record).flatMap(Self.chunkMessages))
         case .part(let bytes, let isLast):
             let whole: [UInt8] = (partial.removeValue(forKey: neighbour) ?? []) + bytes
             if isLast, let token = try? SharedGuestToken(canonical: whole) { return .token(token) }
@@ -48,7 +48,7 @@ package struct GuestTokenExchange {
 
     package mutating func removeNeighbour(_ neighbour: Neighbour) { partial[neighbour] = nil }
 
-    private static func parts(of token: SharedGuestToken) -> [GuestTokenMessage] {
+    private static func chunkMessages(for token: SharedGuestToken) -> [GuestTokenMessage] {
         let (bytes, size): ([UInt8], Int) = (token.encoded, GuestTokenMessage.partBytes)
         return stride(from: 0, to: bytes.count, by: size).map {
             .part(Array(bytes[$0...].prefix(size)), isLast: $0 + size >= bytes.count)

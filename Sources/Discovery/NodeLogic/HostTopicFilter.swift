@@ -16,7 +16,7 @@ package struct HostTopicFilter: Hashable, Sendable {
     package init(_ topics: some Sequence<TopicID>) {
         self.init()
         for topic in topics {
-            for position in HostTopicFilter.positions(of: topic) {
+            for position in HostTopicFilter.bitPositions(of: topic) {
                 words[position / 64] |= 1 << UInt64(position % 64)
             }
         }
@@ -27,7 +27,7 @@ package struct HostTopicFilter: Hashable, Sendable {
     private init(words: [UInt64]) { self.words = words }
 
     package func contains(_ topic: TopicID) -> Bool {
-        HostTopicFilter.positions(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
+        HostTopicFilter.bitPositions(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
     }
 
     package func isSuperset(of other: HostTopicFilter) -> Bool {
@@ -41,7 +41,7 @@ package struct HostTopicFilter: Hashable, Sendable {
     private static let wordCount = 16
 
     /// Returns the four bit positions of a topic, each taken from two bytes of its ID.
-    private static func positions(of topic: TopicID) -> [Int] {
+    private static func bitPositions(of topic: TopicID) -> [Int] {
         (0..<4).map { (Int(topic.bytes[2 * $0]) << 8 | Int(topic.bytes[2 * $0 + 1])) % (wordCount * 64) }
     }
 }

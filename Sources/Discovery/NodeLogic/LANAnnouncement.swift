@@ -30,7 +30,7 @@ package struct LANAnnouncement: Hashable, Sendable {
     }
 
     static func sealed(plain: [UInt8], under key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
-        salt + cipher(key, salt).seal(nonce: 0, associatedData: [], plaintext: plain)
+        salt + deriveCipher(key, salt).seal(nonce: 0, associatedData: [], plaintext: plain)
     }
 
     /// Decrypts and decodes a datagram. Returns nil if the datagram is malformed or isn't from this domain.
@@ -39,7 +39,7 @@ package struct LANAnnouncement: Hashable, Sendable {
         else {
             return nil
         }
-        let cipher = LANAnnouncement.cipher(key, Array(datagram.prefix(LANAnnouncement.saltBytes)))
+        let cipher = LANAnnouncement.deriveCipher(key, Array(datagram.prefix(LANAnnouncement.saltBytes)))
         let sealed = Array(datagram.dropFirst(LANAnnouncement.saltBytes))
         guard let plain = try? cipher.open(nonce: 0, associatedData: [], ciphertext: sealed),
             let (kind, fields) = try? CBORFields.decodeNodeMessage(plain, of: "greeting"), kind == 1,
@@ -55,7 +55,7 @@ package struct LANAnnouncement: Hashable, Sendable {
 
     package static let saltBytes = 16
 
-    private static func cipher(_ key: DiscoveryKey, _ salt: [UInt8]) -> ChaChaPoly {
+    private static func deriveCipher(_ key: DiscoveryKey, _ salt: [UInt8]) -> ChaChaPoly {
         let purpose = BLAKE2b.hash(Array("mesh/1 greeting on a local network".utf8), key: key.bytes)
         return ChaChaPoly(key: SecretBytes(copying: BLAKE2b.hash(salt, key: purpose)))
     }

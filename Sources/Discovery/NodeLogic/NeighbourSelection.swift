@@ -1,6 +1,6 @@
 // Chooses the few hosts of a large domain that this host connects to, and through which it receives all other hosts' updates.
 //
-// With up to about 20 hosts online, every host connects to every other. Above that, `PeerViews` chooses the neighbours. Hosts of
+// With up to about 20 hosts online, every host connects to every other. Above that, `PeerLinkSelector` chooses the neighbours. Hosts of
 // earlier releases still connect to all hosts, and their connections stay open.
 
 import Identity
@@ -11,7 +11,7 @@ import SidecarProtocol
 struct NeighbourSelection: Sendable {
     private let chance: UInt64
     /// The peer selection state of a large domain; nil while the domain is small.
-    private var views: PeerViews?
+    private var views: PeerLinkSelector?
     /// The time at which each host was last known to be online.
     private var present: [String: MonotonicTime] = [:]
     /// The hosts that must not be chosen as neighbours, for example after a protocol violation, and when each ban ends.
@@ -25,7 +25,7 @@ struct NeighbourSelection: Sendable {
     ///
     /// - Parameter linked: the connected hosts, and for each whether this host dialled it at an address other than a seed.
     mutating func chooseNeighbours(
-        among hosts: [KnownHost], linked: [String: Bool], own: String, at now: MonotonicTime
+        from hosts: [KnownHost], connected linked: [String: Bool], ownName own: String, at now: MonotonicTime
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
         present = present.filter { now - $0.value < Limits.hostPresenceDuration }
@@ -37,13 +37,15 @@ struct NeighbourSelection: Sendable {
         let isFirst = views == nil
         var views =
             self.views
-            ?? PeerViews(
+            ?? PeerLinkSelector(
                 chance: chance ^ NeighbourSelection.peerID(of: own), capacity: Limits.registeredHostsMaximum)
-        for name in present.keys.sorted() { views.addCandidate(of: NeighbourSelection.peerID(of: name)) }
+        for name in present.keys.sorted() { views.addCandidate(NeighbourSelection.peerID(of: name)) }
         let there = Set(linked.keys.map { NeighbourSelection.peerID(of: $0) })
-        for peer in views.linked where !there.contains(peer) { views.linkClosed(peer, isLost: true) }
+        for peer in views.linked where !there.contains(peer) {
+            views.recordLinkClosed(peer, shouldRetry: true)
+        }
         for (name, isOwn) in linked.sorted(by: { $0.key < $1.key }) {
-            views.linkEstablished(NeighbourSelection.peerID(of: name))
+            views.recordLinkEstablished(NeighbourSelection.peerID(of: name))
             if isFirst, isOwn { views.markDesired(NeighbourSelection.peerID(of: name)) }
         }
         _ = views.rebalanceLinks(at: now)
@@ -57,18 +59,20 @@ struct NeighbourSelection: Sendable {
         views?.exclude(NeighbourSelection.peerID(of: host), for: Limits.hostFailureDuration, at: now)
     }
 
-    mutating func avoid(_ host: String, for duration: MonotonicTime.Duration, at now: MonotonicTime) {
+    mutating func temporarilyExclude(
+        _ host: String, for duration: MonotonicTime.Duration, at now: MonotonicTime
+    ) {
         avoided = avoided.filter { now < $0.value }
         guard avoided.count < Limits.registeredHostsMaximum else { return }
         avoided[host] = now + duration
         views?.exclude(NeighbourSelection.peerID(of: host), at: now)
     }
 
-    func avoids(_ host: String, at now: MonotonicTime) -> Bool { avoided[host].map { now < $0 } ?? false }
+    func isExcluded(_ host: String, at now: MonotonicTime) -> Bool { avoided[host].map { now < $0 } ?? false }
 
     /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because host names are certified and so can't be chosen
     /// for their hash.
-    private static func peerID(of name: String) -> PeerViews.Peer {
+    private static func peerID(of name: String) -> PeerLinkSelector.Peer {
         name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }

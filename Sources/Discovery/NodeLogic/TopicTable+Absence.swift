@@ -39,7 +39,7 @@ extension TopicTable {
     }
 
     /// Schedules a probe of a disconnected host after `Limits.hostReturnDuration`.
-    mutating func scheduleProbe(_ host: String, at now: MonotonicTime) {
+    mutating func scheduleHostProbe(_ host: String, at now: MonotonicTime) {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
 
@@ -66,8 +66,8 @@ extension TopicTable {
         }
         guard absences.missed.count < Limits.missedHostsMaximum else { return }
         absences.missed[host] = word.id
-        recordAbsenceReport(ownName, misses: word)
-        effects.append(.miss(OverlayMessage.packed(absences.missed.values.sorted())))
+        recordAbsenceReport(from: ownName, about: word)
+        effects.append(.miss(GossipControlMessage.packBigEndian(absences.missed.values.sorted())))
     }
 
     /// Handles a host's new announcement: stops treating the host as missing, and processes its reports of missing hosts.
@@ -76,13 +76,13 @@ extension TopicTable {
     ) {
         absences.missed[host] = nil
         // Postpone a pending probe, because this may be the host's final announcement, which arrived after its connections closed.
-        if absences.sought[host] != nil { scheduleProbe(host, at: now.monotonic) }
+        if absences.sought[host] != nil { scheduleHostProbe(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
-        let ids = KnownHost.missingHostIDsReported(by: announcement)
+        let ids = KnownHost.missingAnnouncementIDs(reportedBy: announcement)
         guard !ids.isEmpty else { return }
         for word in store?.hostAnnouncements ?? [] where ids.contains(word.id) {
             if word.announcement.identity != ownHost {
-                recordAbsenceReport(host, misses: word)
+                recordAbsenceReport(from: host, about: word)
             } else if let said = listening.said, absences.nextAnswer <= now.monotonic {
                 absences.nextAnswer = now.monotonic + Limits.hostAnswerTimeout
                 effects.append(.listen(said))
@@ -90,7 +90,7 @@ extension TopicTable {
         }
     }
 
-    private mutating func recordAbsenceReport(_ witness: String, misses word: AnnouncementStore.Entry) {
+    private mutating func recordAbsenceReport(from witness: String, about word: AnnouncementStore.Entry) {
         guard case .host(let name) = word.announcement.identity.subject, linkedHosts[name] == nil,
             self.latestAnnouncement(of: name)?.id == word.id
         else { return }
@@ -107,8 +107,8 @@ extension KnownHost {
     /// The key of the announcement extension that lists the ids of missing hosts' latest announcements.
     package static let missedKey = "missed"
 
-    static func missingHostIDsReported(by host: Announcement) -> Set<UpdateID> {
-        let ids = try? OverlayMessage.unpacked(host.extensions[missedKey] ?? [])
+    static func missingAnnouncementIDs(reportedBy host: Announcement) -> Set<UpdateID> {
+        let ids = try? GossipControlMessage.unpackBigEndian(host.extensions[missedKey] ?? [])
         return Set(ids?.prefix(Limits.missedHostsMaximum) ?? [])
     }
 }

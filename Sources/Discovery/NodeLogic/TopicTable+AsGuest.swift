@@ -35,12 +35,12 @@ extension TopicTable {
             sentChains[link] = []
             sendInstanceListToHost(effects: &effects)
             effects.append(.tell(link, topicsMessage))
-            sendOpeningMessages(link, effects: &effects)
+            sendInitialPolicyMessages(link, effects: &effects)
             requestReregistration(registeredClients, effects: &effects)
         case .refused(let reason): effects += registeredClients.map { .send($0, .refused(reason)) }
         case .certificate, .announcement, .tombstone, .policy, .reach(.request), .reach(.relays),
             .reach(.waits):
-            receive(message, from: link, at: now, effects: &effects)
+            processNodeMessage(message, from: link, at: now, effects: &effects)
         default: break
         }
     }
@@ -72,12 +72,15 @@ extension TopicTable {
         effects += clients.map { .send($0, .guest(.connected(host: host))) }
     }
 
-    mutating func notifyHost(of entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]) {
+    mutating func sendAnnouncementToHost(
+        _ entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]
+    ) {
         guard let registration = registrations[entry.announcement.instance],
             let tombstone = registration.tombstone
         else { return }
         for link in sortedNeighbours {
-            sendToNeighbour(link, registration.chain.message, registration.chain.leaf.hash, effects: &effects)
+            sendCertificateChainIfNeeded(
+                link, registration.chain.message, registration.chain.leaf.hash, effects: &effects)
             effects.append(.tell(link, .guest(.deposit(tombstone: tombstone))))
             sendToNeighbour(link, entry, at: now, effects: &effects)
         }

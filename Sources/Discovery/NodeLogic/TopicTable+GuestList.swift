@@ -26,7 +26,7 @@ extension TopicTable {
 
     /// Derives a guest's instances from the tombstones that it has left with this host. This is for guests built from commit
     /// `fbf1f80b`, which send no instance list.
-    mutating func listInstancesFromTombstones(of link: Neighbour, effects: inout [Effect]) {
+    mutating func deriveGuestInstanceList(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
             (try? Tombstone(canonical: bytes)).flatMap {
@@ -69,7 +69,7 @@ extension TopicTable {
         return Array(all.values)
     }
 
-    func guestPage(after keyID: [UInt8], at now: Now) -> GuestMessage {
+    func guestListPage(afterKeyID keyID: [UInt8], at now: Now) -> GuestMessage {
         var room: Int = Limits.nodeFrameBytesMaximum / 2
         let connected: [KnownGuest] = knownGuests
         let connectedIDs: Set<[UInt8]> = Set(connected.map(\.issuerKeyID))

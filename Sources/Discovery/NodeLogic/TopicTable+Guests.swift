@@ -15,17 +15,17 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    struct Guests: Sendable {
-        struct Link: Sendable {
+    struct GuestState: Sendable {
+        struct GuestConnection: Sendable {
             var guest: KnownGuest
             var topics = HostTopicFilter()
             /// The tombstone that the guest has left for each of its announced instances, to be published if the guest disappears.
             var deposits: [InstanceID: [UInt8]] = [:]
         }
 
-        var links: [Neighbour: Link] = [:]
+        var links: [Neighbour: GuestConnection] = [:]
         /// The closed guest connections, ordered by the time at which their deposited tombstones are to be published.
-        var ended: [(link: Link, due: MonotonicTime)] = []
+        var ended: [(link: GuestConnection, due: MonotonicTime)] = []
         /// This host's guests as last reported to its neighbours, by issuer key ID.
         var listed: [[UInt8]: KnownGuest] = [:]
         /// The guests of lost neighbours, by issuer key ID. Each is retained until it has had time to find another host.
@@ -35,11 +35,11 @@ extension TopicTable {
 
         /// Delays publishing guests' tombstones after this host has lost an IP address. Guests that were connected to that
         /// address are still running, and need a timeout to detect the loss and reconnect.
-        mutating func addressLost(at now: MonotonicTime) {
+        mutating func delayTombstonesAfterAddressLoss(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
 
-        mutating func markStranded(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
+        mutating func markGuestsOfLostHost(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
             stranded = stranded.filter { now < $0.value.until }
             for var guest in guests {
                 guest.isStranded = true
@@ -50,7 +50,7 @@ extension TopicTable {
         var topics: HostTopicFilter { links.values.reduce(HostTopicFilter()) { $0.union($1.topics) } }
 
         /// Returns the matching guest connections in a fixed order, so that the effects are deterministic.
-        func connections(where isWanted: (Link) -> Bool) -> [Neighbour] {
+        func connections(where isWanted: (GuestConnection) -> Bool) -> [Neighbour] {
             links.compactMap { isWanted($0.value) ? $0.key : nil }.sorted { $0.number < $1.number }
         }
     }
@@ -70,8 +70,8 @@ extension TopicTable {
             return effects.append(.dismiss(link, because: "too many guests (limit \(capacity.guests))"))
         }
         guest.rootKeyID = issuer.issuerKeyID
-        guests.links[link] = Guests.Link(guest: guest)
-        sendOpeningMessages(link, effects: &effects)
+        guests.links[link] = GuestState.GuestConnection(guest: guest)
+        sendInitialPolicyMessages(link, effects: &effects)
     }
 
     mutating func handleGuestMessage(
@@ -89,7 +89,7 @@ extension TopicTable {
             updateGuestListing(instances, of: link, effects: &effects)
         case .certificate(let leaf, _):
             guard (try? Certificate(canonical: leaf))?.issuerKeyID == state.guest.issuerKeyID else { return }
-            receive(message, from: link, at: now, effects: &effects)
+            processNodeMessage(message, from: link, at: now, effects: &effects)
         case .guest(.deposit(let bytes)):
             guard let tombstone = try? Tombstone(canonical: bytes),
                 isGuestCertificate(tombstone.certificateHash, of: state.guest)
@@ -104,7 +104,7 @@ extension TopicTable {
                 return
             }
             guests.links[link]?.deposits[tombstone.instance] = bytes
-            listInstancesFromTombstones(of: link, effects: &effects)
+            deriveGuestInstanceList(of: link, effects: &effects)
         case .announcement(let bytes, _):
             guard let announcement = try? Announcement(canonical: bytes),
                 state.deposits[announcement.instance] != nil,
@@ -112,22 +112,22 @@ extension TopicTable {
             else { return }
             // Record the route here, because the announcement may already be stored from the guest's previous connection.
             recordRoute(of: announcement, from: link)
-            receive(message, from: link, at: now, effects: &effects)
+            processNodeMessage(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
             guard let tombstone = try? Tombstone(canonical: bytes),
                 isGuestCertificate(tombstone.certificateHash, of: state.guest)
             else { return }
             guests.links[link]?.deposits[tombstone.instance] = nil
-            listInstancesFromTombstones(of: link, effects: &effects)
-            receive(message, from: link, at: now, effects: &effects)
+            deriveGuestInstanceList(of: link, effects: &effects)
+            processNodeMessage(message, from: link, at: now, effects: &effects)
         case .trust:
             // Send everything again, because the guest may have rejected announcements under roots that it has only now learned.
             sentChains[link] = []
             guests.links[link]?.topics = HostTopicFilter()
             sendHostAnnouncements(to: link, at: now, effects: &effects)
-            sendOpeningMessages(link, effects: &effects)
+            sendInitialPolicyMessages(link, effects: &effects)
             updateGuestTopics(for: link, to: state.topics, at: now, effects: &effects)
-        case .policy, .reach(.relayMe): receive(message, from: link, at: now, effects: &effects)
+        case .policy, .reach(.relayMe): processNodeMessage(message, from: link, at: now, effects: &effects)
         default: break
         }
     }

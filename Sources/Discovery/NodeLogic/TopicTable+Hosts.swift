@@ -25,7 +25,7 @@ extension TopicTable {
         let topics = HostTopicFilter(of: announcement)
         listening.said = topics
         updates.listened = updates.listened.union(topics)
-        recordHost(announcement, at: now, effects: &effects)
+        recordAnnouncedHost(announcement, at: now, effects: &effects)
         updateAnnouncedTopics(at: now.monotonic, effects: &effects)
         notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
@@ -42,12 +42,12 @@ extension TopicTable {
             case .stored(let announcement)? = store?.verifyAndStoreAnnouncement(
                 lanAnnouncement.announcement, at: now)
         else { return }
-        recordHost(announcement, at: now, effects: &effects)
+        recordAnnouncedHost(announcement, at: now, effects: &effects)
         notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
     /// Updates the known hosts from a newly stored announcement. Does nothing for a workload's announcement.
-    mutating func recordHost(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
+    mutating func recordAnnouncedHost(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         guard case .host(let name) = announcement.identity.subject,
             let chain = store?.certificateChain(leafHash: announcement.certificateHash)
         else { return }
@@ -66,7 +66,7 @@ extension TopicTable {
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
         host.sharesGuestTokens = announcement.capabilities & Announcement.sharesGuestTokens != 0
-        if !isSuperseded(chain), recordHost(host, effects: &effects) {
+        if !isHostCertificateSuperseded(chain), addOrUpdateKnownHost(host, effects: &effects) {
             notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
         }
         guard announcement.identity != ownHost, !isGuest else { return }
@@ -76,7 +76,7 @@ extension TopicTable {
 
     /// Returns whether the host of `chain` has also announced itself with a later certificate. Other hosts may still relay an
     /// announcement from before that host's node restarted, with an outdated release and addresses.
-    private func isSuperseded(_ chain: AnnouncementStore.VerifiedCertificateChain) -> Bool {
+    private func isHostCertificateSuperseded(_ chain: AnnouncementStore.VerifiedCertificateChain) -> Bool {
         (store?.hostAnnouncements ?? []).contains { entry in
             guard entry.announcement.identity.subject == chain.leaf.contents.subject,
                 let other = store?.certificateChain(leafHash: entry.announcement.certificateHash)
@@ -97,16 +97,16 @@ extension TopicTable {
         } else if !isGuest {
             // In a large domain, healthy hosts also disconnect from each other, so only a small domain marks the host as lost.
             if !isLargeDomain { lostHosts.insert(name) }
-            scheduleProbe(name, at: now.monotonic)
+            scheduleHostProbe(name, at: now.monotonic)
         }
-        recordHost(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
+        addOrUpdateKnownHost(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
         // Persist the known hosts on disconnection, so that the time at which this host was last seen survives a restart.
         if !isLinked { persistKnownHosts(effects: &effects) }
     }
 
     /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host was added or has changed.
     @discardableResult
-    private mutating func recordHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
+    private mutating func addOrUpdateKnownHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordHostSeen(host) == true else {
             return false
         }
@@ -159,9 +159,13 @@ extension TopicTable {
     // MARK: Endpoints shared by this host's sidecars
 
     /// Records the node's endpoints, through which peers reach this host's sidecars, and notifies the sidecars of a change.
-    mutating func setReachable(at endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]) {
+    mutating func setReachableEndpoints(
+        _ endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]
+    ) {
         guard endpoints != reachableEndpoints else { return }
-        if !reachableEndpoints.allSatisfy(endpoints.contains) { guests.addressLost(at: now) }
+        if !reachableEndpoints.allSatisfy(endpoints.contains) {
+            guests.delayTombstonesAfterAddressLoss(at: now)
+        }
         reachableEndpoints = endpoints
         sendReachableEndpoints(effects: &effects)
     }

@@ -47,14 +47,14 @@ struct TopicListeners {
     /// Returns whether announcements on `topic` should be sent to the neighbour `host`.
     ///
     /// - Parameter host: the neighbour's name; nil if unknown.
-    func shouldSend(_ topic: TopicID, at host: String?) -> Bool {
+    func shouldSend(_ topic: TopicID, toHost host: String?) -> Bool {
         guard let topics = host.flatMap({ neighbours[$0] }) else { return true }
         return others.contains(topic) || topics.contains(topic)
     }
 }
 
 extension TopicTable {
-    func listeners(at now: MonotonicTime) -> TopicListeners {
+    func topicListeners(at now: MonotonicTime) -> TopicListeners {
         let linked = Set(neighbours.values.compactMap(\.host))
         var listeners = TopicListeners()
         for entry in store?.hostAnnouncements ?? [] where now < entry.expires {
@@ -117,7 +117,7 @@ extension TopicTable {
 
     private func neededTopics(at now: MonotonicTime) -> HostTopicFilter {
         guard !isGuest else { return HostTopicFilter(subscribers.keys) }
-        let known = listeners(at: now).neighbours
+        let known = topicListeners(at: now).neighbours
         let speaksForOthers = neighbours.values.contains { neighbour in
             neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }

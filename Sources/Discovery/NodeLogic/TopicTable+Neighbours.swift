@@ -24,10 +24,10 @@ extension TopicTable {
         sentChains[neighbour] = []
         // A guest sends nothing until its host has accepted it.
         guard !isGuest else { return }
-        let isToldAll = beginUpdates(neighbour, host, at: now, effects: &effects)
-        sendOpeningMessages(neighbour, effects: &effects)
+        let isToldAll = beginUpdateExchange(neighbour, host, at: now, effects: &effects)
+        sendInitialPolicyMessages(neighbour, effects: &effects)
         sendGuestList(to: neighbour, effects: &effects)
-        recordUndeclaredTopics(of: host, listeners(at: now.monotonic), at: now.monotonic)
+        recordUndeclaredTopics(of: host, topicListeners(at: now.monotonic), at: now.monotonic)
         if isToldAll { return sendFullState(to: neighbour, at: now, effects: &effects) }
         // Send this host's announcement, from which the neighbour learns this host's topics.
         for entry in store?.hostAnnouncements ?? [] where entry.announcement.identity == ownHost {
@@ -37,13 +37,13 @@ extension TopicTable {
 
     mutating func sendFullState(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         let host = neighbours[neighbour]?.host
-        let listeners = listeners(at: now.monotonic)
+        let listeners = topicListeners(at: now.monotonic)
         // Send host announcements first, because the neighbour learns this host's topics from them.
         sendHostAnnouncements(to: neighbour, at: now, effects: &effects)
         for burial in store?.storedTombstones ?? [] { sendToNeighbour(neighbour, burial, effects: &effects) }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
-            guard topic != store?.hostsTopic, listeners.shouldSend(topic, at: host) else { continue }
+            guard topic != store?.hostsTopic, listeners.shouldSend(topic, toHost: host) else { continue }
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
     }
@@ -62,11 +62,11 @@ extension TopicTable {
             return handleGuestMessage(message, neighbour, at: now, effects: &effects)
         }
         guard !isGuest else { return handleHostMessage(message, neighbour, at: now, effects: &effects) }
-        checkFirstMessage(message, neighbour, at: now, effects: &effects)
-        receive(message, from: neighbour, at: now, effects: &effects)
+        sendFullStateIfLegacyPeer(message, neighbour, at: now, effects: &effects)
+        processNodeMessage(message, from: neighbour, at: now, effects: &effects)
     }
 
-    mutating func receive(
+    mutating func processNodeMessage(
         _ message: NodeMessage, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         switch message {
@@ -87,7 +87,7 @@ extension TopicTable {
         case .probe(let port): effects.append(.probe(neighbour, port: port))
         case .probed(_, let isReached, let seenAt):
             effects.append(.wasProbed(neighbour, isReached: isReached, seenAt: seenAt))
-        case .reach(let message): handleReachMessage(message, neighbour, effects: &effects)
+        case .reach(let message): handleReachabilityMessage(message, neighbour, effects: &effects)
         case .renewal(let request): effects.append(.renewIssuer(neighbour, request: request))
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
         case .overlay(let message): handleOverlayMessage(message, neighbour, at: now, effects: &effects)
@@ -100,7 +100,7 @@ extension TopicTable {
     /// Sends the policy heads again to a neighbour whose trusted roots have changed, and all stored updates too, subject to a
     /// rate limit.
     private mutating func resendFullState(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
-        sendOpeningMessages(neighbour, effects: &effects)
+        sendInitialPolicyMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true else { return }
         sentChains[neighbour] = []
         sendFullState(to: neighbour, at: now, effects: &effects)
@@ -114,8 +114,8 @@ extension TopicTable {
         switch store?.verifyAndStoreAnnouncement(bytes, age: age, at: now) {
         case .stored(let announcement)?:
             recordRoute(of: announcement, from: neighbour)
-            recordHost(announcement, at: now, effects: &effects)
-            relay(announcement, bytes, except: nil, effects: &effects)
+            recordAnnouncedHost(announcement, at: now, effects: &effects)
+            sendAnnouncementToSubscribers(announcement, bytes, except: nil, effects: &effects)
             notifyNeighbours(of: announcement, except: neighbour, at: now, effects: &effects)
         case .refused(.buried)?, .refused(.replaced)?, .stale?:
             reportDuplicate(
@@ -165,23 +165,23 @@ extension TopicTable {
     ) {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
-        guard !isGuest else { return notifyHost(of: entry, at: now, effects: &effects) }
-        // Host announcements are skipped here, because `recordHost` sends them to guests only when the host has changed.
+        guard !isGuest else { return sendAnnouncementToHost(entry, at: now, effects: &effects) }
+        // Host announcements are skipped here, because `recordAnnouncedHost` sends them to guests only when the host has changed.
         if topic != store?.hostsTopic {
             notifyGuests(of: announcement, except: sender, at: now, effects: &effects)
         }
-        let listeners = topic == store?.hostsTopic ? nil : listeners(at: now.monotonic)
+        let listeners = topic == store?.hostsTopic ? nil : topicListeners(at: now.monotonic)
         let hosts = neighbours.mapValues(\.host)
         let isHeldByAll = listeners == nil || updates.listened.contains(topic)
         let isSparing = updates.usesDigests
         let isWanted = { (neighbour: Neighbour) -> Bool in
-            isSparing ? isHeldByAll : listeners?.shouldSend(topic, at: hosts[neighbour] ?? nil) != false
+            isSparing ? isHeldByAll : listeners?.shouldSend(topic, toHost: hosts[neighbour] ?? nil) != false
         }
-        spread(
+        gossipUpdate(
             entry.id, .announcement(announcement.instance, topic), from: sender, at: now,
             isRenewal: entry.isRenewal, effects: &effects, isWanted: isWanted)
         for neighbour in hosts.keys where neighbour != sender && needsFullUpdates(neighbour) {
-            guard listeners?.shouldSend(topic, at: hosts[neighbour] ?? nil) != false else { continue }
+            guard listeners?.shouldSend(topic, toHost: hosts[neighbour] ?? nil) != false else { continue }
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
     }
@@ -203,7 +203,7 @@ extension TopicTable {
             return
         }
         notifyGuests(of: burial, except: sender, effects: &effects)
-        spread(
+        gossipUpdate(
             burial.id, .end(burial.tombstone.instance), from: sender, at: now, effects: &effects,
             isWanted: { _ in true })
         for neighbour in neighbours.keys where neighbour != sender && needsFullUpdates(neighbour) {
@@ -216,14 +216,14 @@ extension TopicTable {
     ) {
         let hash = entry.announcement.certificateHash
         guard let chain = store?.certificateChain(leafHash: hash) else { return }
-        sendToNeighbour(neighbour, chain.message, hash, effects: &effects)
+        sendCertificateChainIfNeeded(neighbour, chain.message, hash, effects: &effects)
         effects.append(.tell(neighbour, .announcement(entry.bytes, age: entry.age(at: now.monotonic))))
     }
 
     mutating func sendToNeighbour(
         _ neighbour: Neighbour, _ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]
     ) {
-        sendToNeighbour(
+        sendCertificateChainIfNeeded(
             neighbour, .certificate(leaf: burial.leaf, issuer: burial.issuer),
             burial.tombstone.certificateHash, effects: &effects)
         effects.append(.tell(neighbour, .tombstone(burial.bytes)))
@@ -231,7 +231,7 @@ extension TopicTable {
 
     /// Sends a certificate chain unless the neighbour is known to have it. The record of sent chains is cleared when it is full,
     /// so a chain may be sent twice.
-    mutating func sendToNeighbour(
+    mutating func sendCertificateChainIfNeeded(
         _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {
         guard sentChains[neighbour]?.contains(hash) == false else { return }

@@ -26,7 +26,7 @@ extension TopicTable {
     /// The superseded policies, which apply again if their successor's signing key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
-    package mutating func restore(replacedPolicy bytes: [UInt8]) {
+    package mutating func restoreReplacedPolicy(_ bytes: [UInt8]) {
         if let bundle { policy?.restoreReplacedPolicy(bytes, bundle: bundle) }
     }
 
@@ -72,7 +72,7 @@ extension TopicTable {
         handlePolicyEvents(events, effects: &effects)
     }
 
-    mutating func policyPeerLeft(_ peer: PolicyPeer, at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func removePolicyPeer(_ peer: PolicyPeer, at now: MonotonicTime, effects: inout [Effect]) {
         handlePolicyEvents(policy?.removePeer(peer, at: now) ?? [], effects: &effects)
     }
 
@@ -81,19 +81,19 @@ extension TopicTable {
     }
 
     /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
-    mutating func sendOpeningMessages(_ client: Client, effects: inout [Effect]) {
+    mutating func sendInitialPolicyMessages(_ client: Client, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
     }
 
-    func sendOpeningMessages(_ neighbour: Neighbour, effects: inout [Effect]) {
+    func sendInitialPolicyMessages(_ neighbour: Neighbour, effects: inout [Effect]) {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
     /// Returns the messages to send to a host that the policy has removed. Such a host may fetch that policy and nothing else.
     ///
     /// - Parameter message: the host's last message; nil if it has just connected.
-    package func removalMessages(after message: NodeMessage?) -> [NodeMessage] {
+    package func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage] {
         guard let policy else { return [] }
         switch message {
         case nil: return policy.store.heads.map { .policy(.head($0)) }
@@ -121,7 +121,7 @@ extension TopicTable {
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))
-                persistAndAnnounce(signed, effects: &effects)
+                persistAndAnnouncePolicy(signed, effects: &effects)
             case .conflict(let signed):
                 let held = policy?.store.policies ?? []
                 let heads = held.map(\.head.description).joined(separator: " and ")
@@ -132,7 +132,7 @@ extension TopicTable {
                         isPlain
                             ? "concurrently signed policies all apply until the next policy: \(heads)"
                             : "two policies with the same epoch conflict: \(heads)"))
-                persistAndAnnounce(signed, effects: &effects)
+                persistAndAnnouncePolicy(signed, effects: &effects)
             case .beacon(let bytes, let sender):
                 broadcastPolicyMessages([.beacon(bytes)], except: sender, effects: &effects)
             case .refused(let error, let peer):
@@ -142,7 +142,7 @@ extension TopicTable {
         }
     }
 
-    private mutating func persistAndAnnounce(_ signed: SignedPolicy, effects: inout [Effect]) {
+    private mutating func persistAndAnnouncePolicy(_ signed: SignedPolicy, effects: inout [Effect]) {
         effects.append(.persistPolicy(signed.encoded))
         forgetRevokedHosts(effects: &effects)
         broadcastPolicyMessages(policy?.store.heads.map { .head($0) } ?? [], except: nil, effects: &effects)

@@ -21,7 +21,7 @@ extension TopicTable {
         forwardCallbackRequest(route, except: nil, effects: &effects)
     }
 
-    mutating func handleReachMessage(
+    mutating func handleReachabilityMessage(
         _ message: ReachabilityMessage, _ neighbour: Neighbour, effects: inout [Effect]
     ) {
         switch message {
@@ -68,10 +68,10 @@ extension TopicTable {
     private func isOnConnectedPeer(_ instance: InstanceID) -> Bool {
         if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
-        return entry.flatMap { host(of: $0.announcement) }.map { linkedHosts[$0] != nil } ?? false
+        return entry.flatMap { hostName(of: $0.announcement) }.map { linkedHosts[$0] != nil } ?? false
     }
 
-    private func host(of announcement: Announcement) -> String? {
+    private func hostName(of announcement: Announcement) -> String? {
         store?.certificateChain(leafHash: announcement.certificateHash)?.issuer.hostName
     }
 
@@ -80,7 +80,7 @@ extension TopicTable {
         guard !isLargeDomain, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
             guard announcement.topic != store?.hostsTopic, registrations[announcement.instance] == nil,
-                let host = host(of: announcement)
+                let host = hostName(of: announcement)
             else { return false }
             return linkedHosts[host] == nil
         }.sorted { $0.instance.bytes.lexicographicallyPrecedes($1.instance.bytes) }.map {
@@ -98,7 +98,7 @@ extension TopicTable {
 
     /// Records the relays through which peers reach this host's sidecars if they can't connect directly, and notifies the
     /// sidecars of changes.
-    mutating func setRelayed(by relays: [Endpoint], _ detours: IndirectRoutes, effects: inout [Effect]) {
+    mutating func setRelays(_ relays: [Endpoint], _ detours: IndirectRoutes, effects: inout [Effect]) {
         if detours != self.detours {
             self.detours = detours
             for client in registeredClients { effects.append(.send(client, detours.message)) }

@@ -39,13 +39,13 @@ extension TopicTable {
         guard known != nil || registrations.count < capacity.registrations else {
             throw .refused(.full("registrations", limit: capacity.registrations))
         }
-        let (topics, stored) = try store(request.announcements, at: now)
+        let (topics, stored) = try storeAnnouncements(request.announcements, at: now)
         // Publish the previous tombstone, to withdraw announcements that the instance has dropped or that belong to an earlier
         // incarnation.
         if let known, let former = known.tombstone,
             known.incarnation < tombstone.incarnation || !known.topics.isSubset(of: topics)
         {
-            publish(former, chain: known.chain, at: now, effects: &effects)
+            publishTombstone(former, chain: known.chain, at: now, effects: &effects)
         }
         registrations[instance] = Registration(
             owner: client, incarnation: tombstone.incarnation, chain: chain, tombstone: request.tombstone,
@@ -66,7 +66,7 @@ extension TopicTable {
         if known?.owner != client { requestReregistration([client], effects: &effects) }
         for (announcement, bytes) in stored {
             effects.append(.answers(client, announcement.topic, announcement.staticKey, of: instance))
-            relay(announcement, bytes, except: client, effects: &effects)
+            sendAnnouncementToSubscribers(announcement, bytes, except: client, effects: &effects)
             notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
         }
     }
@@ -88,7 +88,7 @@ extension TopicTable {
     /// Stores announcements that have already been validated.
     ///
     /// - Returns: the topics of all announcements, and the new announcements, which must be relayed.
-    private mutating func store(
+    private mutating func storeAnnouncements(
         _ announcements: [[UInt8]], at now: Now
     ) throws(RegistrationRefusal) -> (topics: Set<TopicID>, new: [(Announcement, [UInt8])]) {
         var topics: Set<TopicID> = []
@@ -154,14 +154,14 @@ extension TopicTable {
     }
 
     /// Publishes the tombstone that an instance sends when it shuts down. The instance stays registered until its process exits.
-    mutating func withdraw(
+    mutating func withdrawInstance(
         _ tombstone: [UInt8], from client: Client, at now: Now, effects: inout [Effect]
     ) {
         guard let (instance, registration) = registrations.first(where: { $0.value.owner == client }) else {
             effects.append(.send(client, .refused("nothing is registered on this connection")))
             return
         }
-        guard publish(tombstone, chain: registration.chain, at: now, effects: &effects) else {
+        guard publishTombstone(tombstone, chain: registration.chain, at: now, effects: &effects) else {
             effects.append(.send(client, .refused("the tombstone belongs to another instance")))
             return
         }
@@ -169,28 +169,28 @@ extension TopicTable {
         registrations[instance]?.topics = []
     }
 
-    mutating func processEnded(_ client: Client, at now: Now, effects: inout [Effect]) {
+    mutating func handleProcessExit(_ client: Client, at now: Now, effects: inout [Effect]) {
         guard let (instance, registration) = registrations.first(where: { $0.value.owner == client }) else {
             return
         }
         registrations[instance] = nil
         sendInstanceListToHost(effects: &effects)
-        departures[instance] = Departure(
+        departures[instance] = ExitedInstance(
             directory: registration.directory, due: now.monotonic + Limits.instanceReturnDelay)
         guard let tombstone = registration.tombstone else { return }
-        publish(tombstone, chain: registration.chain, at: now, effects: &effects)
+        publishTombstone(tombstone, chain: registration.chain, at: now, effects: &effects)
         effects.append(
             .log(.info, "\(registration.chain.verified.identity) \(instance.bytes.prefix(8).hex) has exited"))
     }
 
-    mutating func disconnected(_ client: Client) {
+    mutating func removeClient(_ client: Client) {
         guard let state = clients.removeValue(forKey: client) else { return }
         for topic in state.topics { removeSubscriber(client, from: topic) }
     }
 
     /// Stores, persists and sends a tombstone. Returns false if the tombstone is rejected, for example because it isn't the instance's.
     @discardableResult
-    private mutating func publish(
+    private mutating func publishTombstone(
         _ tombstone: [UInt8], chain: AnnouncementStore.VerifiedCertificateChain, at now: Now,
         effects: inout [Effect]
     ) -> Bool {

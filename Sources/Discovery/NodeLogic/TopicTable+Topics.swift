@@ -54,7 +54,7 @@ extension TopicTable {
         effects.append(.send(client, .announcement(bytes)))
     }
 
-    mutating func relay(
+    mutating func sendAnnouncementToSubscribers(
         _ announcement: Announcement, _ bytes: [UInt8], except sender: Client?,
         effects: inout [Effect]
     ) {

@@ -21,18 +21,20 @@ extension TopicTable {
 
     /// Sends this node's inventory checksums to a new neighbour if its host name is known. Returns whether the neighbour must be
     /// sent everything immediately.
-    mutating func beginUpdates(_ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect])
+    mutating func beginUpdateExchange(
+        _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
+    )
         -> Bool
     {
         guard host != nil else { return true }
-        effects.append(.tell(neighbour, .overlay(.sums(inventory(at: now).sums))))
+        effects.append(.tell(neighbour, .overlay(.sums(inventoryOfStoredUpdates(at: now).sums))))
         guard updates.usesDigests else { return true }
         updates.silent[neighbour] = now.monotonic + Limits.hostSilenceTimeout
         return false
     }
 
     /// Sends a neighbour all stored updates if its first message shows that it doesn't support update IDs.
-    mutating func checkFirstMessage(
+    mutating func sendFullStateIfLegacyPeer(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         guard updates.silent[neighbour] != nil else { return }
@@ -63,8 +65,8 @@ extension TopicTable {
     /// - Parameters:
     ///   - isRenewal: whether the update only repeats the contents of the update that it replaces.
     ///   - isWanted: returns whether a given neighbour should receive the update.
-    mutating func spread(
-        _ id: UpdateID, _ subject: UpdateIndex.Subject, from sender: Neighbour?, at now: Now,
+    mutating func gossipUpdate(
+        _ id: UpdateID, _ subject: UpdateIndex.UpdateSubject, from sender: Neighbour?, at now: Now,
         isRenewal: Bool = false, effects: inout [Effect], isWanted: (Neighbour) -> Bool
     ) {
         indexUpdate(id, subject)
@@ -75,7 +77,7 @@ extension TopicTable {
         }
     }
 
-    private mutating func indexUpdate(_ id: UpdateID, _ subject: UpdateIndex.Subject) {
+    private mutating func indexUpdate(_ id: UpdateID, _ subject: UpdateIndex.UpdateSubject) {
         updates.record(id, subject) {
             (store?.allEntries ?? []).map {
                 ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
@@ -95,7 +97,7 @@ extension TopicTable {
                 continue
             }
             runGossip(at: now, effects: &effects) {
-                $0.offerAgain(entry.id, at: now.monotonic, effects: &$1)
+                $0.offerUpdateAgain(entry.id, at: now.monotonic, effects: &$1)
             }
         }
     }
@@ -107,7 +109,7 @@ extension TopicTable {
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
         let id = AnnouncementStore.gossipUpdateID(of: bytes)
-        guard let subject = updates.subject(id) else { return false }
+        guard let subject = updates.subject(ofUpdate: id) else { return false }
         reportDuplicate(id, from: neighbour, at: now, effects: &effects)
         if case .announcement(let instance, _) = subject {
             sendTombstone(of: instance, to: neighbour, effects: &effects)
@@ -140,7 +142,7 @@ extension TopicTable {
     // MARK: Gossip messages from neighbours
 
     mutating func handleOverlayMessage(
-        _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: GossipControlMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .sums(let sums):
@@ -150,18 +152,20 @@ extension TopicTable {
                 addGossipPeer(neighbour, sums, at: now, effects: &effects)
             }
         case .holds(let ids, let parts):
-            guard mayCompare(neighbour, at: now, effects: &effects) else { return }
-            let (missing, surplus) = inventory(at: now).difference(from: ids, parts: parts)
+            guard consumeComparisonQuota(neighbour, at: now, effects: &effects) else { return }
+            let (missing, surplus) = inventoryOfStoredUpdates(at: now).difference(
+                from: ids, inPartsMask: parts)
             offerUpdateIDs(surplus, to: neighbour, effects: &effects)
             for id in missing {
-                guard case .announcement(let instance, _)? = updates.subject(id) else { continue }
+                guard case .announcement(let instance, _)? = updates.subject(ofUpdate: id) else { continue }
                 sendTombstone(of: instance, to: neighbour, effects: &effects)
             }
             passToGossip(
-                .have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
+                .have(missing.filter { updates.subject(ofUpdate: $0) == nil }), neighbour, at: now,
+                effects: &effects)
         case .have(let ids):
             // Drop the IDs of updates that this node has seen but `Gossip` has forgotten. `Gossip` would treat them as missing.
-            let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
+            let open = ids.filter { updates.subject(ofUpdate: $0) == nil || updates.gossip.isUpdateKnown($0) }
             passToGossip(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
             for _ in ids where neighbours[neighbour]?.asked.tryTakeToken(at: now.monotonic) != true {
@@ -175,7 +179,7 @@ extension TopicTable {
     }
 
     private mutating func passToGossip(
-        _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: GossipControlMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         runGossip(at: now, effects: &effects) {
             $0.handleMessage(message, from: neighbour.number, at: now.monotonic, effects: &$1)
@@ -193,29 +197,34 @@ extension TopicTable {
         let isTaken = updates.gossip.addNeighbour(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
-        let inventory = inventory(at: now)
+        let inventory = inventoryOfStoredUpdates(at: now)
         // A checksum of 0 means that the neighbour has no updates in that part of the inventory. Send those updates without
         // waiting for a request.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
-        for entry in globallyStoredEntries(at: now) where empty.contains(Inventory.part(of: entry.id)) {
+        for entry in entriesStoredByAllHosts(at: now)
+        where empty.contains(UpdateInventory.partIndex(of: entry.id)) {
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
         let others = sums.indices.map { empty.contains($0) ? inventory.sums[$0] : sums[$0] }
-        if let answer = inventory.answer(to: others) { effects.append(.tell(neighbour, .overlay(answer))) }
+        if let answer = inventory.replyToChecksums(others) {
+            effects.append(.tell(neighbour, .overlay(answer)))
+        }
         offerUpdateIDs((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
     }
 
     private mutating func compareInventories(
         _ sums: [UInt64], _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        guard updates.usesDigests, mayCompare(neighbour, at: now, effects: &effects),
-            let answer = inventory(at: now).answer(to: sums)
+        guard updates.usesDigests, consumeComparisonQuota(neighbour, at: now, effects: &effects),
+            let answer = inventoryOfStoredUpdates(at: now).replyToChecksums(sums)
         else { return }
         effects.append(.tell(neighbour, .overlay(answer)))
     }
 
     /// Returns whether the neighbour is within its rate limit for inventory comparisons, each of which scans all stored updates.
-    private mutating func mayCompare(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) -> Bool {
+    private mutating func consumeComparisonQuota(_ neighbour: Neighbour, at now: Now, effects: inout [Effect])
+        -> Bool
+    {
         if neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true { return true }
         runGossip(at: now, effects: &effects) {
             $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
@@ -232,7 +241,7 @@ extension TopicTable {
 
     // MARK: Inventory of stored updates
 
-    private func globallyStoredEntries(at now: Now) -> [AnnouncementStore.Entry] {
+    private func entriesStoredByAllHosts(at now: Now) -> [AnnouncementStore.Entry] {
         (store?.allEntries ?? []).filter { entry in
             let topic = entry.announcement.topic
             return now.monotonic < entry.expires
@@ -240,8 +249,8 @@ extension TopicTable {
         }
     }
 
-    private func inventory(at now: Now) -> Inventory {
-        Inventory(globallyStoredEntries(at: now).lazy.map(\.id))
+    private func inventoryOfStoredUpdates(at now: Now) -> UpdateInventory {
+        UpdateInventory(entriesStoredByAllHosts(at: now).lazy.map(\.id))
     }
 
     // MARK: Applying gossip effects
@@ -255,14 +264,15 @@ extension TopicTable {
         for action in actions {
             switch action {
             case .push(let id, let link):
-                if !push(id, to: Neighbour(number: link), at: now, effects: &effects) {
+                if !pushUpdate(id, to: Neighbour(number: link), at: now, effects: &effects) {
                     lacking[link, default: []].append(id)
                 }
             case .say(let message, let link):
                 effects.append(.tell(Neighbour(number: link), .overlay(message)))
             case .compare(let link):
                 updates.listened = topicsOfAllHosts(at: now.monotonic)
-                effects.append(.tell(Neighbour(number: link), .overlay(.sums(inventory(at: now).sums))))
+                effects.append(
+                    .tell(Neighbour(number: link), .overlay(.sums(inventoryOfStoredUpdates(at: now).sums))))
             case .replace(let link, let fault):
                 effects.append(.replace(Neighbour(number: link), because: fault.rawValue))
             }
@@ -273,10 +283,10 @@ extension TopicTable {
     }
 
     /// Sends an update to a neighbour. Returns false if the update is no longer stored; its successor, if any, is sent instead.
-    private mutating func push(
+    private mutating func pushUpdate(
         _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
-        switch updates.subject(id) {
+        switch updates.subject(ofUpdate: id) {
         case .announcement(let instance, let topic)?:
             if let entry = store?.entry(instance, on: topic), now.monotonic < entry.expires {
                 sendToNeighbour(neighbour, entry, at: now, effects: &effects)

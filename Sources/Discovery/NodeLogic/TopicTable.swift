@@ -165,7 +165,7 @@ package struct TopicTable: Sendable {
             burst: Limits.updatesComparedBurst, perSecond: Limits.updatesComparedPerSecond)
     }
 
-    struct Departure: Sendable {
+    struct ExitedInstance: Sendable {
         var directory: String
         var due: MonotonicTime
     }
@@ -178,7 +178,7 @@ package struct TopicTable: Sendable {
     var neighbours: [Neighbour: NeighbourState] = [:]
     /// For each neighbour and guest, the hashes of the leaf certificates that have been exchanged with it in either direction.
     var sentChains: [Neighbour: Set<[UInt8]>] = [:]
-    var guests = Guests()
+    var guests = GuestState()
     /// Whether this node runs in a guest container rather than on a host.
     var isGuest: Bool = false
     var listening = TopicSubscriptions()
@@ -187,7 +187,7 @@ package struct TopicTable: Sendable {
     var policy: PolicyExchange<PolicyPeer>?
     var bundle: TrustBundle?
     var registrations: [InstanceID: Registration] = [:]
-    var departures: [InstanceID: Departure] = [:]
+    var departures: [InstanceID: ExitedInstance] = [:]
     /// The domain's hosts that this node has seen; nil until the trust domain is known.
     var knownHosts: KnownHosts?
     var ownHost: SPIFFEIdentity?
@@ -220,10 +220,10 @@ package struct TopicTable: Sendable {
             guard clients[client] != nil else { return }
             handle(message, from: client, at: now, effects: &effects)
         case .disconnected(let client):
-            disconnected(client)
+            removeClient(client)
             updateAnnouncedTopics(at: now.monotonic, effects: &effects)
-            policyPeerLeft(.client(client), at: now.monotonic, effects: &effects)
-        case .processEnded(let client): processEnded(client, at: now, effects: &effects)
+            removePolicyPeer(.client(client), at: now.monotonic, effects: &effects)
+        case .processEnded(let client): handleProcessExit(client, at: now, effects: &effects)
         case .trust(let bundle, let discoveryKey):
             updateTrust(bundle, discoveryKey, at: now, effects: &effects)
         case .saved(let memories): store?.restore(memories, at: now)
@@ -235,14 +235,14 @@ package struct TopicTable: Sendable {
         case .guestCame(let link, let issuer): handleGuestConnect(link, issuer, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
             if let state = neighbours.removeValue(forKey: neighbour) {
-                guests.markStranded(state.guests.values, at: now.monotonic)
+                guests.markGuestsOfLostHost(state.guests.values, at: now.monotonic)
                 if state.hasAccepted { handleHostDisconnect(effects: &effects) }
             }
             sentChains[neighbour] = nil
             handleGuestDisconnect(neighbour, at: now.monotonic)
             updates.removeNeighbour(neighbour)
             updateAnnouncedTopics(at: now.monotonic, effects: &effects)
-            policyPeerLeft(.neighbour(neighbour), at: now.monotonic, effects: &effects)
+            removePolicyPeer(.neighbour(neighbour), at: now.monotonic, effects: &effects)
         case .announceHost(let bytes, let chain): announceHost(bytes, chain, at: now, effects: &effects)
         case .discovered(let lanAnnouncement):
             handleLANAnnouncement(lanAnnouncement, at: now, effects: &effects)
@@ -252,9 +252,9 @@ package struct TopicTable: Sendable {
             knownHosts?.recordClockOffset(time, of: name, issuerKeyID: keyID, at: now.wall)
         case .hostIsSilent(let name): reportHostMissing(name, at: now, effects: &effects)
         case .savedHosts(let bytes): restoreHosts(bytes)
-        case .reachable(let endpoints): setReachable(at: endpoints, now.monotonic, effects: &effects)
+        case .reachable(let endpoints): setReachableEndpoints(endpoints, now.monotonic, effects: &effects)
         case .relays(let relays, let detours, let isOpen):
-            setRelayed(by: relays, IndirectRoutes(endpoints: detours, isOpen: isOpen), effects: &effects)
+            setRelays(relays, IndirectRoutes(endpoints: detours, isOpen: isOpen), effects: &effects)
         case .zone(let zone):
             updateZones(ZoneSources(configured: zone, labelled: zones.labelled), effects: &effects)
         case .savedZone(let zone): zones.labelled = zone
@@ -269,12 +269,14 @@ package struct TopicTable: Sendable {
         case .register(let registration), .renew(let registration):
             do {
                 try register(registration, from: client, at: now, effects: &effects)
-                if clients[client]?.hearsPolicy == false { sendOpeningMessages(client, effects: &effects) }
+                if clients[client]?.hearsPolicy == false {
+                    sendInitialPolicyMessages(client, effects: &effects)
+                }
             } catch {
                 effects.append(.log(.warning, "registration refused: \(error)"))
                 effects.append(.send(client, .refused("registration refused: \(error)")))
             }
-        case .withdraw(let tombstone): withdraw(tombstone, from: client, at: now, effects: &effects)
+        case .withdraw(let tombstone): withdrawInstance(tombstone, from: client, at: now, effects: &effects)
         case .subscribe(let topic):
             subscribe(client, to: topic, effects: &effects)
             updateAnnouncedTopics(at: now.monotonic, effects: &effects)
@@ -288,24 +290,25 @@ package struct TopicTable: Sendable {
                 effects.append(.send(client, .refused("unknown certificate \(hash.prefix(8).hex)")))
             }
         case .stop:
-            if isOperator(client, "stop this node", effects: &effects) { effects.append(.stop) }
+            if checkClientIsOwnerOrRoot(client, "stop this node", effects: &effects) { effects.append(.stop) }
         case .reload:
-            if isOperator(client, "change this node's configuration", effects: &effects) {
+            if checkClientIsOwnerOrRoot(client, "change this node's configuration", effects: &effects) {
                 effects.append(.reload(client))
             }
         case .invite(let secret, let duration):
-            if isOperator(client, "invite hosts", effects: &effects) {
+            if checkClientIsOwnerOrRoot(client, "invite hosts", effects: &effects) {
                 effects.append(.invite(client, secret, for: duration))
             }
         case .inviteGuests(let secret, let addresses):
-            if isOperator(client, "invite guests", effects: &effects) {
+            if checkClientIsOwnerOrRoot(client, "invite guests", effects: &effects) {
                 effects.append(.invite(client, secret, for: nil, addresses: addresses))
             }
-        case .guests(let keyID): effects.append(.send(client, .guest(guestPage(after: keyID, at: now))))
+        case .guests(let keyID):
+            effects.append(.send(client, .guest(guestListPage(afterKeyID: keyID, at: now))))
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
         case .call(let route): requestCallback(route, from: client, effects: &effects)
         case .zone(let zone):
-            if isOperator(client, "set this host's zone", effects: &effects) {
+            if checkClientIsOwnerOrRoot(client, "set this host's zone", effects: &effects) {
                 updateZones(ZoneSources(configured: zones.configured, labelled: zone), effects: &effects)
             }
         case .status: effects.append(.send(client, .status(status)))
@@ -315,7 +318,7 @@ package struct TopicTable: Sendable {
     }
 
     /// Returns whether the client runs as the node's own user or as root. Any other client is sent a refusal.
-    private func isOperator(_ client: Client, _ what: String, effects: inout [Effect]) -> Bool {
+    private func checkClientIsOwnerOrRoot(_ client: Client, _ what: String, effects: inout [Effect]) -> Bool {
         guard let user = clients[client]?.userID, user == ownUserID || user == 0 else {
             effects.append(.send(client, .refused("only user \(ownUserID) or root may \(what)")))
             return false
@@ -382,7 +385,7 @@ package struct TopicTable: Sendable {
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
         // Forget the seen update ids, because updates that were rejected may be valid under the new bundle.
-        updates.forgetSubjects()
+        updates.forgetSeenUpdates()
         updatePolicyTrust(bundle)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(

@@ -5,7 +5,7 @@ import Overlay
 import Primitives
 
 struct UpdateIndex: Sendable {
-    enum Subject: Sendable {
+    enum UpdateSubject: Sendable {
         case announcement(InstanceID, TopicID)
         case end(InstanceID)
     }
@@ -15,7 +15,7 @@ struct UpdateIndex: Sendable {
     /// The union of all hosts' topics, as far as this node knows. In a large domain, every host stores the announcements on them.
     var listened = HostTopicFilter()
     /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
-    private var subjects: [UpdateID: Subject] = [:]
+    private var subjects: [UpdateID: UpdateSubject] = [:]
     /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
     var silent: [TopicTable.Neighbour: MonotonicTime] = [:]
 
@@ -31,19 +31,21 @@ struct UpdateIndex: Sendable {
         gossip.removeNeighbour(neighbour.number)
     }
 
-    func subject(_ id: UpdateID) -> Subject? { subjects[id] }
+    func subject(ofUpdate id: UpdateID) -> UpdateSubject? { subjects[id] }
 
     /// Records the subject of an update.
     ///
     /// - Parameter held: returns the currently stored updates. When the index is full, all other entries are discarded.
-    mutating func record(_ id: UpdateID, _ subject: Subject, held: () -> [(UpdateID, Subject)]) {
+    mutating func record(
+        _ id: UpdateID, _ subject: UpdateSubject, storedUpdates held: () -> [(UpdateID, UpdateSubject)]
+    ) {
         if subjects.count >= Limits.updateSubjectsMaximum {
             subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })
         }
         subjects[id] = subject
     }
 
-    mutating func forgetSubjects() { subjects = [:] }
+    mutating func forgetSeenUpdates() { subjects = [:] }
 
     var nextDeadline: MonotonicTime? { .earlier(gossip.nextDeadline, silent.values.min()) }
 }

@@ -4,12 +4,12 @@ import Primitives
 
 extension Gossip {
     package mutating func handleMessage(
-        _ message: OverlayMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
+        _ message: GossipControlMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        guard let position = position(of: link) else { return }
+        guard let position = neighbourIndex(of: link) else { return }
         countControlMessage(position, at: now, effects: &effects)
         switch message {
-        case .have(let ids): for id in ids { recordOffer(id, position, at: now, effects: &effects) }
+        case .have(let ids): for id in ids { recordOfferedUpdate(id, position, at: now, effects: &effects) }
         case .want(let ids):
             // Push future updates to a neighbour that has requested some, unless the limit on pushed neighbours is reached.
             if peers[position]?.isPushedTo == false, pushedNeighbourCount < Limits.gossipPushesMaximum {
@@ -34,7 +34,7 @@ extension Gossip {
     }
 
     /// Records that a neighbour has an update, and tracks the update as missing if this node lacks it.
-    private mutating func recordOffer(
+    private mutating func recordOfferedUpdate(
         _ id: UpdateID, _ position: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let bit: UInt64 = 1 << UInt64(position)
@@ -96,7 +96,7 @@ extension Gossip {
                 silent |= 1 << UInt64(asked)
             }
             guard gaps[index].holders != 0 else { continue }
-            let position = Gossip.position(among: gaps[index].holders, by: gaps[index].id)
+            let position = Gossip.neighbourIndex(inMask: gaps[index].holders, forUpdate: gaps[index].id)
             gaps[index].asked = position
             gaps[index].due = now + Limits.gossipAnswerTimeout
             if let known = questions.firstIndex(where: { $0.position == position }) {
@@ -119,7 +119,7 @@ extension Gossip {
     }
 
     /// Returns the index of one of the neighbours in the bit mask `holders`. The choice varies by update, to spread the requests.
-    private static func position(among holders: UInt64, by id: UpdateID) -> Int {
+    private static func neighbourIndex(inMask holders: UInt64, forUpdate id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount
@@ -129,13 +129,13 @@ extension Gossip {
 
     /// Counts a fault against a neighbour that has sent a forged update.
     package mutating func recordForgery(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
-        guard let position = position(of: link) else { return }
+        guard let position = neighbourIndex(of: link) else { return }
         recordFault(.junk, at: position, now, effects: &effects)
     }
 
     /// Counts a fault against a neighbour that has exceeded a request rate limit.
     package mutating func recordFlooding(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
-        guard let position = position(of: link) else { return }
+        guard let position = neighbourIndex(of: link) else { return }
         recordFault(.floods, at: position, now, effects: &effects)
     }
 

@@ -29,7 +29,7 @@ package struct Gossip: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case push(UpdateID, to: Link)
-        case say(OverlayMessage, to: Link)
+        case say(GossipControlMessage, to: Link)
         /// Send the inventory's checksums to this neighbour.
         case compare(with: Link)
         /// Replace this neighbour with another.
@@ -124,7 +124,7 @@ package struct Gossip: Sendable {
 
     /// Adds a neighbour. Returns false if there are too many; such a neighbour must be sent every update directly.
     package mutating func addNeighbour(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
-        guard position(of: link) == nil else { return true }
+        guard neighbourIndex(of: link) == nil else { return true }
         let isPushedTo = !isSparing || pushedNeighbourCount < Limits.gossipPushesMaximum
         let peer = Peer(link: link, isPushedTo: isPushedTo)
         if let free = peers.firstIndex(where: { $0 == nil }) {
@@ -139,7 +139,7 @@ package struct Gossip: Sendable {
     }
 
     package mutating func removeNeighbour(_ link: Link) {
-        guard let position = position(of: link) else { return }
+        guard let position = neighbourIndex(of: link) else { return }
         peers[position] = nil
         let others = ~(UInt64(1) << UInt64(position))
         for index in updates.indices { updates[index].knownBy &= others }
@@ -153,9 +153,9 @@ package struct Gossip: Sendable {
         }
     }
 
-    package func hasNeighbour(_ link: Link) -> Bool { position(of: link) != nil }
+    package func hasNeighbour(_ link: Link) -> Bool { neighbourIndex(of: link) != nil }
 
-    func position(of link: Link) -> Int? { peers.firstIndex { $0?.link == link } }
+    func neighbourIndex(of link: Link) -> Int? { peers.firstIndex { $0?.link == link } }
 
     var pushedNeighbourCount: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
@@ -167,7 +167,7 @@ package struct Gossip: Sendable {
 
     // MARK: Updates
 
-    package func isKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
+    package func isUpdateKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
 
     /// Records a new, verified update, and pushes it or schedules a digest.
     ///
@@ -180,9 +180,9 @@ package struct Gossip: Sendable {
         effects: inout [Effect],
         wants: (Link) -> Bool = { _ in true }
     ) {
-        guard !isKnown(id) else { return }
+        guard !isUpdateKnown(id) else { return }
         var knownBy: UInt64 = 0
-        let origin = sender.flatMap { position(of: $0) }
+        let origin = sender.flatMap { neighbourIndex(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
             // Cancel one of the sender's faults, but only if the update was requested from it.
@@ -209,7 +209,7 @@ package struct Gossip: Sendable {
                 isLeft = true
             }
         }
-        remember(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
+        addRecentUpdate(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
         if isLeft || untold > 0 { untold = min(untold + 1, ids.count) }
         guard isLeft else { return }
         let due = now + (isRenewal ? Limits.gossipRenewalDigestDuration : Limits.gossipDigestDuration)
@@ -217,7 +217,7 @@ package struct Gossip: Sendable {
     }
 
     /// Offers an update again, for neighbours that weren't interested before.
-    package mutating func offerAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func offerUpdateAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
             // Clear the update's ring buffer entry, so that it counts as new. The entry stays blank until a later update reuses it.
             ids[index] = 0
@@ -226,7 +226,7 @@ package struct Gossip: Sendable {
         recordNewUpdate(id, from: nil, at: now, effects: &effects)
     }
 
-    private mutating func remember(_ id: UpdateID, _ item: GossipUpdate) {
+    private mutating func addRecentUpdate(_ id: UpdateID, _ item: GossipUpdate) {
         if ids.count < capacity {
             ids.append(id)
             updates.append(item)
@@ -239,13 +239,13 @@ package struct Gossip: Sendable {
 
     /// Handles an update that has arrived again from another neighbour, or is older than the known one.
     package mutating func handleDuplicate(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
-        guard let position = position(of: sender) else { return }
+        guard let position = neighbourIndex(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
             // If this node was missing the update, stop asking for it, because it has turned out to be obsolete.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
             if gaps[gap].asked == position { peers[position]?.cancelOneFault() }
             let knownBy = gaps.remove(at: gap).holders
-            return remember(
+            return addRecentUpdate(
                 id, GossipUpdate(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
         }
         updates[index].knownBy |= 1 << UInt64(position)

@@ -65,7 +65,7 @@ package indirect enum Bencode: Hashable, Sendable {
     /// Decodes a value. Returns nil unless the bytes are exactly one value that is within the nesting limit for messages.
     package init?(_ bytes: [UInt8]) {
         var reader = BencodeReader(bytes: bytes)
-        guard let value = reader.value(depth: 0), reader.offset == bytes.count else { return nil }
+        guard let value = reader.readValue(depth: 0), reader.offset == bytes.count else { return nil }
         self = value
     }
 }
@@ -74,17 +74,17 @@ private struct BencodeReader {
     let bytes: [UInt8]
     var offset = 0
 
-    mutating func value(depth: Int) -> Bencode? {
-        guard depth <= RendezvousLimits.depthMaximum, offset < bytes.count else { return nil }
+    mutating func readValue(depth: Int) -> Bencode? {
+        guard depth <= DHTLimits.depthMaximum, offset < bytes.count else { return nil }
         switch bytes[offset] {
         case UInt8(ascii: "i"):
             offset += 1
-            return number(until: UInt8(ascii: "e")).map { .integer($0) }
+            return readInteger(until: UInt8(ascii: "e")).map { .integer($0) }
         case UInt8(ascii: "l"):
             offset += 1
             var items: [Bencode] = []
             while !consumeEndMarker() {
-                guard let item = value(depth: depth + 1) else { return nil }
+                guard let item = readValue(depth: depth + 1) else { return nil }
                 items.append(item)
             }
             return .list(items)
@@ -92,11 +92,11 @@ private struct BencodeReader {
             offset += 1
             var pairs: [Bencode.Pair] = []
             while !consumeEndMarker() {
-                guard let key = string(), let value = value(depth: depth + 1) else { return nil }
+                guard let key = readByteString(), let value = readValue(depth: depth + 1) else { return nil }
                 pairs.append(Bencode.Pair(key: key, value: value))
             }
             return .dictionary(pairs)
-        default: return string().map { .bytes($0) }
+        default: return readByteString().map { .bytes($0) }
         }
     }
 
@@ -106,15 +106,16 @@ private struct BencodeReader {
         return true
     }
 
-    private mutating func string() -> [UInt8]? {
-        guard let count = number(until: UInt8(ascii: ":")), count >= 0, count <= bytes.count - offset else {
+    private mutating func readByteString() -> [UInt8]? {
+        guard let count = readInteger(until: UInt8(ascii: ":")), count >= 0, count <= bytes.count - offset
+        else {
             return nil
         }
         defer { offset += Int(count) }
         return Array(bytes[offset..<offset + Int(count)])
     }
 
-    private mutating func number(until end: UInt8) -> Int64? {
+    private mutating func readInteger(until end: UInt8) -> Int64? {
         // Bound the search for the terminator, because a number has at most 19 digits and a sign.
         guard let stop = bytes[offset...].prefix(21).firstIndex(of: end) else { return nil }
         defer { offset = stop + 1 }

@@ -7,7 +7,7 @@ package struct DHTEndpoint: Hashable, Sendable {
     package let isIPv4: Bool
     package let port: UInt16
 
-    package static func byteCount(isIPv4: Bool) -> Int { isIPv4 ? 6 : 18 }
+    package static func compactByteCount(isIPv4: Bool) -> Int { isIPv4 ? 6 : 18 }
 
     package init?(compact bytes: some Collection<UInt8>) {
         guard bytes.count == 6 || bytes.count == 18 else { return nil }
@@ -34,21 +34,23 @@ package struct DHTEndpoint: Hashable, Sendable {
     }
 
     /// Returns whether both endpoints have the same address, whatever their ports.
-    func hasAddress(of other: DHTEndpoint) -> Bool {
+    func hasSameAddress(as other: DHTEndpoint) -> Bool {
         high == other.high && low == other.low && isIPv4 == other.isIPv4
     }
 
     /// The scope within which an address is reachable.
-    enum Reach: Int, Comparable {
+    enum ReachabilityScope: Int, Comparable {
         case ownHost
         case localNetwork
         case everywhere
 
-        static func < (left: Reach, right: Reach) -> Bool { left.rawValue < right.rawValue }
+        static func < (left: ReachabilityScope, right: ReachabilityScope) -> Bool {
+            left.rawValue < right.rawValue
+        }
     }
 
     /// The scope within which this endpoint is reachable; nil if no node can have it, such as a multicast address or port 0.
-    var scope: Reach? {
+    var scope: ReachabilityScope? {
         guard port != 0 else { return nil }
         if isIPv4 {
             switch low >> 24 {
@@ -68,7 +70,7 @@ package struct DHTEndpoint: Hashable, Sendable {
 
     /// Returns whether to follow a referral to `other` from a node at this endpoint. The referred address must be at least as
     /// public, so that outside nodes can't direct this host to its own networks.
-    func mayRefer(_ other: DHTEndpoint) -> Bool {
+    func mayReferTo(_ other: DHTEndpoint) -> Bool {
         guard let scope, let named = other.scope else { return false }
         return named >= scope
     }

@@ -51,7 +51,7 @@ package struct DHTKey: Hashable, Comparable, Sendable {
     }
 
     /// The length of the common prefix, in bits.
-    func commonBits(with other: DHTKey) -> Int {
+    func commonPrefixBitCount(with other: DHTKey) -> Int {
         let distance = distance(to: other)
         if distance.high != 0 { return distance.high.leadingZeroBitCount }
         if distance.middle != 0 { return 64 + distance.middle.leadingZeroBitCount }
@@ -64,22 +64,22 @@ package struct DHTKey: Hashable, Comparable, Sendable {
 extension DHTKey {
     /// Returns whether this node key is derived from the endpoint's address (BEP-42), which prevents an attacker from placing
     /// nodes near a chosen key. Nodes on local networks are exempt.
-    func isBound(to endpoint: DHTEndpoint) -> Bool {
+    func isDerivedFromAddress(of endpoint: DHTEndpoint) -> Bool {
         guard endpoint.scope == .everywhere else { return true }
-        let wanted = DHTKey.addressChecksum(of: endpoint, chance: UInt8(truncatingIfNeeded: low))
+        let wanted = DHTKey.addressChecksum(of: endpoint, randomByte: UInt8(truncatingIfNeeded: low))
         return UInt32(truncatingIfNeeded: high >> 32) >> 11 == wanted >> 11
     }
 
     /// Generates a node key for this address.
     package init(at endpoint: DHTEndpoint, using numbers: inout some RandomNumberGenerator) {
         let free = DHTKey(using: &numbers)
-        let binding = DHTKey.addressChecksum(of: endpoint, chance: UInt8(truncatingIfNeeded: free.low))
+        let binding = DHTKey.addressChecksum(of: endpoint, randomByte: UInt8(truncatingIfNeeded: free.low))
         let first = UInt64(binding >> 11) << 43 | free.high & (1 << 43 - 1)
         self.init(first, free.middle, free.low)
     }
 
     /// Returns the BEP-42 checksum of an address. Only its first 21 bits are used in the node key.
-    private static func addressChecksum(of endpoint: DHTEndpoint, chance: UInt8) -> UInt32 {
+    private static func addressChecksum(of endpoint: DHTEndpoint, randomByte chance: UInt8) -> UInt32 {
         let mask: [UInt8] =
             endpoint.isIPv4
             ? [0x03, 0x0F, 0x3F, 0xFF] : [0x01, 0x03, 0x07, 0x0F, 0x1F, 0x3F, 0x7F, 0xFF]

@@ -45,7 +45,7 @@ extension DHTMessage {
         let transaction = Bencode.bytes(transaction)
         switch content {
         case .question(let question, let key, let onlyAsks):
-            let (name, arguments) = question.methodAndArguments(by: key)
+            let (name, arguments) = question.methodAndArguments(senderID: key)
             return Bencode.dictionary([
                 "a": arguments, "q": .text(name), "ro": onlyAsks ? .integer(1) : nil, "t": transaction,
                 "y": .text("q"),
@@ -70,7 +70,7 @@ extension DHTMessage {
 }
 
 extension DHTMessage.Query {
-    fileprivate func methodAndArguments(by key: DHTKey) -> (name: String, arguments: Bencode) {
+    fileprivate func methodAndArguments(senderID key: DHTKey) -> (name: String, arguments: Bencode) {
         let id = Bencode.bytes(key.bytes)
         switch self {
         case .ping: return ("ping", .dictionary(["id": id]))
@@ -96,9 +96,9 @@ extension DHTMessage.Query {
 extension DHTMessage {
     /// Decodes a datagram. Returns nil if it isn't a valid DHT message.
     package init?(_ bytes: [UInt8]) {
-        guard bytes.count <= RendezvousLimits.datagramBytesMaximum, let message = Bencode(bytes),
+        guard bytes.count <= DHTLimits.datagramBytesMaximum, let message = Bencode(bytes),
             let transaction = message["t"]?.bytes,
-            transaction.count <= RendezvousLimits.transactionBytesMaximum
+            transaction.count <= DHTLimits.transactionBytesMaximum
         else { return nil }
         self.transaction = transaction
         switch message["y"]?.bytes {
@@ -119,17 +119,19 @@ extension DHTMessage {
 
 extension DHTMessage.Query {
     fileprivate init?(_ name: String, _ arguments: Bencode) {
-        func key(_ name: String) -> DHTKey? { arguments[name]?.bytes.flatMap { DHTKey($0) } }
+        func keyArgument(_ name: String) -> DHTKey? { arguments[name]?.bytes.flatMap { DHTKey($0) } }
         switch name {
         case "ping": self = .ping
         case "find_node":
-            guard let target = key("target") else { return nil }
+            guard let target = keyArgument("target") else { return nil }
             self = .nodes(near: target)
         case "get_peers":
-            guard let target = key("info_hash") else { return nil }
+            guard let target = keyArgument("info_hash") else { return nil }
             self = .peers(of: target)
         case "announce_peer":
-            guard let target = key("info_hash"), let token = arguments["token"]?.bytes else { return nil }
+            guard let target = keyArgument("info_hash"), let token = arguments["token"]?.bytes else {
+                return nil
+            }
             if arguments["implied_port"]?.integer ?? 0 != 0 {
                 self = .announce(target, port: nil, token: token)
             } else {
@@ -149,9 +151,9 @@ extension DHTMessage.Response {
         self.key = key
         for (name, isIPv4) in [("nodes", true), ("nodes6", false)] {
             guard let bytes = facts[name]?.bytes else { continue }
-            let size = DHTKey.byteCount + DHTEndpoint.byteCount(isIPv4: isIPv4)
+            let size = DHTKey.byteCount + DHTEndpoint.compactByteCount(isIPv4: isIPv4)
             for start in stride(from: 0, to: bytes.count - size + 1, by: size)
-                .prefix(RendezvousLimits.nodesOfAnswerMaximum)
+                .prefix(DHTLimits.nodesOfAnswerMaximum)
             {
                 let middle = start + DHTKey.byteCount
                 if let key = DHTKey(bytes[start..<middle]),
@@ -161,10 +163,10 @@ extension DHTMessage.Response {
                 }
             }
         }
-        peers = (facts["values"]?.list ?? []).prefix(RendezvousLimits.peersOfAnswerMaximum)
+        peers = (facts["values"]?.list ?? []).prefix(DHTLimits.peersOfAnswerMaximum)
             .compactMap { $0.bytes.flatMap { DHTEndpoint(compact: $0) } }
         token = facts["token"]?.bytes.flatMap {
-            $0.count <= RendezvousLimits.tokenBytesMaximum ? $0 : nil
+            $0.count <= DHTLimits.tokenBytesMaximum ? $0 : nil
         }
     }
 }

@@ -48,7 +48,7 @@ package struct DHTNode: Sendable {
         var isLate = false
     }
 
-    private enum Timer: Hashable {
+    private enum DHTTimerKind: Hashable {
         case timeout(UInt32)
         case answer(UInt32)
         case upkeep
@@ -62,10 +62,10 @@ package struct DHTNode: Sendable {
     private var searches: [DHTKey: DHTSearch] = [:]
     /// The announcements in progress, by key: the number of outstanding queries, and the outcome so far.
     private var announced: [DHTKey: (open: Int, outcome: SearchOutcome)] = [:]
-    private var timers = TimerQueue<Timer, MonotonicTime>()
-    private var store: PeerStore
+    private var timers = TimerQueue<DHTTimerKind, MonotonicTime>()
+    private var store: DHTPeerStore
     private var allowance = TokenBucket(
-        burst: RendezvousLimits.questionsBurst, perSecond: RendezvousLimits.questionsPerSecond)
+        burst: DHTLimits.questionsBurst, perSecond: DHTLimits.questionsPerSecond)
 
     /// Creates a node with the ID `key`.
     ///
@@ -74,7 +74,7 @@ package struct DHTNode: Sendable {
         self.key = key
         self.serves = serves
         nodes = DHTRoutingTable(around: key)
-        store = PeerStore(using: &numbers)
+        store = DHTPeerStore(using: &numbers)
     }
 
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
@@ -86,7 +86,7 @@ package struct DHTNode: Sendable {
 
     /// Sets the bootstrap endpoints, which a search queries if too few nodes are known.
     package mutating func setBootstrapNodes(at entries: [DHTEndpoint]) {
-        self.entries = Array(entries.filter { $0.scope != nil }.prefix(RendezvousLimits.entriesMaximum))
+        self.entries = Array(entries.filter { $0.scope != nil }.prefix(DHTLimits.entriesMaximum))
     }
 
     // MARK: Searches
@@ -94,7 +94,7 @@ package struct DHTNode: Sendable {
     /// Starts a search for the peers that are announced under `target`.
     ///
     /// - Parameter port: the port with which to announce this host under `target`; nil to search without announcing.
-    package mutating func search(
+    package mutating func startSearch(
         _ target: DHTKey, announcing port: UInt16? = nil, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
@@ -102,21 +102,21 @@ package struct DHTNode: Sendable {
             if let port { searches[target]?.port = port }
             return []
         }
-        guard searches.count < RendezvousLimits.searchesMaximum else {
+        guard searches.count < DHTLimits.searchesMaximum else {
             return [.ended(target, SearchOutcome())]
         }
         searches[target] = DHTSearch(
-            for: target, port: port, from: nodes.nearest(target, 2 * RendezvousLimits.nearest),
+            for: target, port: port, from: nodes.nearestContacts(to: target, count: 2 * DHTLimits.nearest),
             entries: entries)
         return advanceSearch(target, at: now, using: &numbers)
     }
 
     /// Joins the DHT by searching for this node's own key, which finds the nodes close to it. The search then repeats periodically.
-    package mutating func join(
+    package mutating func joinDHT(
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
-        timers.set(.upkeep, at: now + (nodes.count < RendezvousLimits.nearest ? .seconds(15) : .seconds(300)))
-        return search(key, at: now, using: &numbers)
+        timers.set(.upkeep, at: now + (nodes.count < DHTLimits.nearest ? .seconds(15) : .seconds(300)))
+        return startSearch(key, at: now, using: &numbers)
     }
 
     private mutating func advanceSearch(
@@ -125,8 +125,8 @@ package struct DHTNode: Sendable {
         var effects: [Effect] = []
         while var search = searches[target] {
             let open = questions.values.count { $0.purpose == .search(target) && !$0.isLate }
-            guard open < RendezvousLimits.questionsAtOnce else { break }
-            let step = search.next()
+            guard open < DHTLimits.questionsAtOnce else { break }
+            let step = search.nextStep()
             searches[target] = search
             switch step {
             case .ask(let endpoint):
@@ -165,8 +165,8 @@ package struct DHTNode: Sendable {
         var number: UInt32
         repeat { number = numbers.next() } while questions[number] != nil
         questions[number] = PendingQuery(endpoint: endpoint, purpose: purpose)
-        timers.set(.timeout(number), at: now + RendezvousLimits.timeout)
-        timers.set(.answer(number), at: now + RendezvousLimits.answerTimeout)
+        timers.set(.timeout(number), at: now + DHTLimits.timeout)
+        timers.set(.answer(number), at: now + DHTLimits.answerTimeout)
         let message = DHTMessage(
             number.bigEndianBytes, .question(question, of: key, onlyAsks: !serves))
         return .send(message.encoded(to: endpoint), to: endpoint)
@@ -182,7 +182,7 @@ package struct DHTNode: Sendable {
         if case .question(let question, let key, let onlyAsks) = message.content {
             guard serves, allowance.tryTakeToken(at: now) else { return [] }
             return answerQuery(
-                question, DHTContact(key, endpoint), onlyAsks: onlyAsks, message.transaction, at: now,
+                question, DHTContact(key, endpoint), isReadOnly: onlyAsks, message.transaction, at: now,
                 using: &numbers)
         }
         guard let number = UInt32(bigEndianBytes: message.transaction),
@@ -224,31 +224,32 @@ package struct DHTNode: Sendable {
             }
             searches[target]?.recordResponse(DHTContact(answer.key, question.endpoint), token: answer.token)
             for contact in answer.nodes
-            where question.endpoint.mayRefer(contact.endpoint) && contact.key != key
+            where question.endpoint.mayReferTo(contact.endpoint) && contact.key != key
                 && contact.endpoint.isIPv4 == question.endpoint.isIPv4
-            { searches[target]?.add(contact) }
-            let peers = answer.peers.filter { question.endpoint.mayRefer($0) }
+            { searches[target]?.addCandidate(contact) }
+            let peers = answer.peers.filter { question.endpoint.mayReferTo($0) }
             return (peers.isEmpty ? [] : [.found(peers, under: target)])
                 + advanceSearch(target, at: now, using: &numbers)
         }
     }
 
     private mutating func answerQuery(
-        _ question: DHTMessage.Query, _ contact: DHTContact, onlyAsks: Bool, _ transaction: [UInt8],
+        _ question: DHTMessage.Query, _ contact: DHTContact, isReadOnly onlyAsks: Bool,
+        _ transaction: [UInt8],
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         var answer = DHTMessage.Response(key)
         var content: DHTMessage.Content?
         switch question {
         case .ping: break
-        case .nodes(let target): answer.nodes = nodes.nearest(target, RendezvousLimits.nearest)
+        case .nodes(let target): answer.nodes = nodes.nearestContacts(to: target, count: DHTLimits.nearest)
         case .peers(let target):
-            answer.nodes = nodes.nearest(target, RendezvousLimits.nearest)
+            answer.nodes = nodes.nearestContacts(to: target, count: DHTLimits.nearest)
             answer.peers = store.peers(of: target, at: now, using: &numbers)
-            answer.token = store.token(for: contact.endpoint, at: now, using: &numbers)
+            answer.token = store.announceToken(for: contact.endpoint, at: now, using: &numbers)
         case .announce(let target, let port, let token):
             let peer = port.map { contact.endpoint.with(port: $0) } ?? contact.endpoint
-            if !store.isValid(token, from: contact.endpoint) {
+            if !store.isTokenValid(token, from: contact.endpoint) {
                 content = .refusal(code: 203)
             } else if !store.store(peer, under: target, at: now) {
                 content = .refusal(code: 202)
@@ -282,7 +283,7 @@ package struct DHTNode: Sendable {
                 removeQuery(number)
                 nodes.recordTimeout(question.endpoint)
                 effects += completeQuery(question, answer: nil, at: now, using: &numbers)
-            case .upkeep: effects += join(at: now, using: &numbers)
+            case .upkeep: effects += joinDHT(at: now, using: &numbers)
             }
         }
         return effects

@@ -33,11 +33,12 @@ struct DHTRoutingTable: Sendable {
             return
         }
         guard hasRoom(for: contact, at: now) else { return }
-        let bucket = own.commonBits(with: contact.key)
+        let bucket = own.commonPrefixBitCount(with: contact.key)
         // Each address other than loopback gets one entry. Otherwise a host that answers under many keys could fill the table.
         let isLocal = contact.endpoint.scope == .ownHost
         entries.removeAll {
-            $0.contact.key == contact.key || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
+            $0.contact.key == contact.key
+                || !isLocal && $0.contact.endpoint.hasSameAddress(as: contact.endpoint)
         }
         if bucketIsFull(bucket), let old = replaceableIndex(in: bucket, at: now) { entries.remove(at: old) }
         entries.append(Entry(contact: contact, bucket: bucket, heard: now))
@@ -49,13 +50,13 @@ struct DHTRoutingTable: Sendable {
         for entry in entries {
             let isRival =
                 entry.contact.key == contact.key
-                || entry.contact.endpoint.hasAddress(of: contact.endpoint)
+                || entry.contact.endpoint.hasSameAddress(as: contact.endpoint)
                     && contact.endpoint.scope != .ownHost
             if isRival { return isReplaceable(entry, at: now) }
         }
-        let bucket = own.commonBits(with: contact.key)
+        let bucket = own.commonPrefixBitCount(with: contact.key)
         if bucketIsFull(bucket) { return replaceableIndex(in: bucket, at: now) != nil }
-        return entries.count < RendezvousLimits.knownNodesMaximum
+        return entries.count < DHTLimits.knownNodesMaximum
     }
 
     mutating func recordTimeout(_ endpoint: DHTEndpoint) {
@@ -63,14 +64,14 @@ struct DHTRoutingTable: Sendable {
         if entries[index].isSilent { entries.remove(at: index) } else { entries[index].isSilent = true }
     }
 
-    func nearest(_ key: DHTKey, _ count: Int) -> [DHTContact] {
+    func nearestContacts(to key: DHTKey, count: Int) -> [DHTContact] {
         let all = entries.lazy.filter { !$0.isSilent }
             .map { (distance: $0.contact.key.distance(to: key), contact: $0.contact) }
         return all.sorted { $0.distance < $1.distance }.prefix(count).map(\.contact)
     }
 
     private func bucketIsFull(_ bucket: Int) -> Bool {
-        entries.count { $0.bucket == bucket } >= RendezvousLimits.nearest
+        entries.count { $0.bucket == bucket } >= DHTLimits.nearest
     }
 
     private func replaceableIndex(in bucket: Int, at now: MonotonicTime) -> Int? {
@@ -78,6 +79,6 @@ struct DHTRoutingTable: Sendable {
     }
 
     private func isReplaceable(_ entry: Entry, at now: MonotonicTime) -> Bool {
-        entry.isSilent || now - entry.heard >= RendezvousLimits.nodeLife
+        entry.isSilent || now - entry.heard >= DHTLimits.nodeLife
     }
 }

@@ -38,39 +38,41 @@ struct DHTSearch: Sendable {
     init(for target: DHTKey, port: UInt16?, from known: [DHTContact], entries: [DHTEndpoint]) {
         self.target = target
         self.port = port
-        self.entries = entries.prefix(RendezvousLimits.entriesMaximum)
-        for contact in known { add(contact) }
+        self.entries = entries.prefix(DHTLimits.entriesMaximum)
+        for contact in known { addCandidate(contact) }
     }
 
     /// Adds a candidate node.
-    mutating func add(_ contact: DHTContact) {
+    mutating func addCandidate(_ contact: DHTContact) {
         let isLocal = contact.endpoint.scope == .ownHost
         let isKnown = candidates.contains {
             $0.contact.key == contact.key || $0.contact.endpoint == contact.endpoint
-                || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
+                || !isLocal && $0.contact.endpoint.hasSameAddress(as: contact.endpoint)
         }
         if isKnown { return }
-        insert(contact, .unasked)
-        if candidates.count > RendezvousLimits.candidatesMaximum { dropFarthestCandidate() }
+        insertCandidate(contact, .unasked)
+        if candidates.count > DHTLimits.candidatesMaximum { dropFarthestCandidate() }
     }
 
     /// Drops the farthest candidate that is unqueried or unresponsive. Prefers nodes whose keys aren't derived from their
     /// addresses, because an attacker can invent those.
     private mutating func dropFarthestCandidate() {
-        func isIdle(_ candidate: Candidate) -> Bool {
+        func isUnqueriedOrSilent(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
         }
         let index =
-            candidates.lastIndex { isIdle($0) && !$0.isBound } ?? candidates.lastIndex { isIdle($0) }
+            candidates.lastIndex { isUnqueriedOrSilent($0) && !$0.isBound }
+            ?? candidates.lastIndex { isUnqueriedOrSilent($0) }
         if let index { candidates.remove(at: index) }
     }
 
-    private mutating func insert(_ contact: DHTContact, _ standing: QueryState) {
+    private mutating func insertCandidate(_ contact: DHTContact, _ standing: QueryState) {
         let distance = contact.key.distance(to: target)
         let index = candidates.firstIndex { distance < $0.distance } ?? candidates.endIndex
         candidates.insert(
             Candidate(
-                contact: contact, distance: distance, isBound: contact.key.isBound(to: contact.endpoint),
+                contact: contact, distance: distance,
+                isBound: contact.key.isDerivedFromAddress(of: contact.endpoint),
                 standing: standing), at: index)
     }
 
@@ -78,12 +80,12 @@ struct DHTSearch: Sendable {
     private var frontier: [Int] {
         var (indices, count, boundCount): ([Int], Int, Int) = ([], 0, 0)
         for (index, candidate) in candidates.enumerated() where candidate.standing != .silent {
-            let isNear = count < RendezvousLimits.nearest
-            let isNearAndBound = candidate.isBound && boundCount < RendezvousLimits.nearest
+            let isNear = count < DHTLimits.nearest
+            let isNearAndBound = candidate.isBound && boundCount < DHTLimits.nearest
             if isNear || isNearAndBound { indices.append(index) }
             count += 1
             if candidate.isBound { boundCount += 1 }
-            if boundCount >= RendezvousLimits.nearest { break }
+            if boundCount >= DHTLimits.nearest { break }
         }
         return indices
     }
@@ -96,22 +98,22 @@ struct DHTSearch: Sendable {
     }
 
     /// Returns the search's next step. If the step is a query, its node is marked as queried.
-    mutating func next() -> Step {
+    mutating func nextStep() -> Step {
         let frontier = frontier
-        let mayAsk = asked < RendezvousLimits.questionsOfSearchMaximum
+        let mayAsk = asked < DHTLimits.questionsOfSearchMaximum
         let unasked = frontier.filter { candidates[$0].standing == .unasked }
         // Prefer nodes whose keys are derived from their addresses, which an attacker can't invent. Other nodes get only a
         // limited share of the queries.
         let bound = unasked.first { candidates[$0].isBound }
-        let free = askedFreely < RendezvousLimits.questionsToUnboundMaximum ? unasked.first : nil
+        let free = askedFreely < DHTLimits.questionsToUnboundMaximum ? unasked.first : nil
         if mayAsk, let index = bound ?? free {
             if !candidates[index].isBound { askedFreely += 1 }
             candidates[index].standing = .asked
             asked += 1
             return .ask(candidates[index].contact.endpoint)
         }
-        if mayAsk, frontier.count < RendezvousLimits.nearest, let entry = entries.popFirst() {
-            if candidates.contains(where: { $0.contact.endpoint == entry }) { return next() }
+        if mayAsk, frontier.count < DHTLimits.nearest, let entry = entries.popFirst() {
+            if candidates.contains(where: { $0.contact.endpoint == entry }) { return nextStep() }
             asked += 1
             openEntries.insert(entry)
             return .ask(entry)
@@ -133,7 +135,7 @@ struct DHTSearch: Sendable {
             candidates.remove(at: index)
         }
         guard !candidates.contains(where: { $0.contact.key == contact.key }) else { return }
-        insert(contact, .answered(token: token))
+        insertCandidate(contact, .answered(token: token))
     }
 
     mutating func recordFailure(_ endpoint: DHTEndpoint) {

@@ -3,7 +3,7 @@
 import Primitives
 
 /// A message to the DHT process. That process learns no names or secrets: its search targets are 20 opaque bytes.
-package enum RendezvousRequest: Hashable, Sendable {
+package enum DHTProcessRequest: Hashable, Sendable {
     /// Sets the bootstrap endpoints, which a search queries if too few DHT nodes are known.
     case begin(at: [DHTEndpoint])
     /// Searches for the peers that are announced under the key. If `port` isn't nil, also announces this host with that port.
@@ -23,7 +23,7 @@ package enum RendezvousRequest: Hashable, Sendable {
         guard let (kind, fields) = try? CBORFields.decodeMessage(bytes) else { return nil }
         switch (kind, fields.count) {
         case (1, 1):
-            guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum) else {
+            guard let endpoints = [DHTEndpoint](fields[0], atMost: DHTLimits.entriesMaximum) else {
                 return nil
             }
             self = .begin(at: endpoints)
@@ -37,7 +37,7 @@ package enum RendezvousRequest: Hashable, Sendable {
 }
 
 /// A message from the DHT process.
-package enum RendezvousReport: Hashable, Sendable {
+package enum DHTProcessReport: Hashable, Sendable {
     /// A single DHT node's response has listed these endpoints as peers under the key.
     case found([DHTEndpoint], under: DHTKey)
     case ended(DHTKey, DHTNode.SearchOutcome)
@@ -58,21 +58,24 @@ package enum RendezvousReport: Hashable, Sendable {
 
     package init?(canonical bytes: [UInt8]) {
         guard let (kind, fields) = try? CBORFields.decodeMessage(bytes) else { return nil }
-        func number(_ index: UInt64) -> Int? { fields[index]?.asUnsigned.map { Int(UInt32(clamping: $0)) } }
+        func integerField(_ index: UInt64) -> Int? {
+            fields[index]?.asUnsigned.map { Int(UInt32(clamping: $0)) }
+        }
         let key = try? DHTKey(fields.bytes(0))
         switch (kind, fields.count) {
         case (1, 2):
             guard let key,
-                let endpoints = [DHTEndpoint](fields[1], atMost: RendezvousLimits.peersOfAnswerMaximum)
+                let endpoints = [DHTEndpoint](fields[1], atMost: DHTLimits.peersOfAnswerMaximum)
             else { return nil }
             self = .found(endpoints, under: key)
         case (2, 4):
-            guard let key, let asked = number(1), let answered = number(2), let kept = number(3)
+            guard let key, let asked = integerField(1), let answered = integerField(2),
+                let kept = integerField(3)
             else { return nil }
             self = .ended(key, DHTNode.SearchOutcome(asked: asked, answered: answered, kept: kept))
         case (3, 2):
-            guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum),
-                let count = number(1)
+            guard let endpoints = [DHTEndpoint](fields[0], atMost: DHTLimits.entriesMaximum),
+                let count = integerField(1)
             else { return nil }
             self = .knows(endpoints, count: count)
         default: return nil
@@ -92,7 +95,7 @@ extension [DHTEndpoint] {
         guard let lists = item?.asArray, lists.count == 2 else { return nil }
         self = []
         for (list, isIPv4) in zip(lists, [true, false]) {
-            let size = DHTEndpoint.byteCount(isIPv4: isIPv4)
+            let size = DHTEndpoint.compactByteCount(isIPv4: isIPv4)
             guard let bytes = list.asBytes, bytes.count % size == 0 else { return nil }
             for start in stride(from: 0, to: bytes.count, by: size) {
                 guard let endpoint = DHTEndpoint(compact: bytes[start..<start + size]) else { return nil }

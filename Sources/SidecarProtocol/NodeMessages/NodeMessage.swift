@@ -69,7 +69,7 @@ package enum NodeMessage: Hashable, Sendable {
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
-    case overlay(OverlayMessage)
+    case overlay(GossipControlMessage)
     /// Between nodes: an encoded `ManagerStatement`.
     case manager(statement: [UInt8])
     /// The sequence number of this node's trust bundle. A sidecar with an older bundle renews its certificate, and a neighboring
@@ -326,7 +326,7 @@ extension NodeMessage {
         case 32...37: self = try NodeMessage.decodeHostMessage(kind, fields)
         case ReachabilityMessage.kinds: self = .reach(try ReachabilityMessage(kind, fields))
         case GuestMessage.kinds: self = .guest(try GuestMessage(kind, fields))
-        case 48: self = .overlay(try OverlayMessage(fields.elements))
+        case 48: self = .overlay(try GossipControlMessage(fields.elements))
         case 50:
             self = .manager(
                 statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))

@@ -83,7 +83,7 @@ func perform(_ effects: [DHTNode.Effect]) {
 
 node.setBootstrapNodes(at: words.dropFirst(serves ? 3 : 5).map(place))
 if serves {
-    perform(node.join(at: now(), using: &numbers))
+    perform(node.joinDHT(at: now(), using: &numbers))
 } else {
     let digits = Array(words[3])
     let bytes = stride(from: 0, to: digits.count - 1, by: 2).compactMap {
@@ -92,13 +92,13 @@ if serves {
     guard let key = DHTKey(bytes), let port = UInt16(words[4]) else {
         fail("a key has 40 hexadecimal digits")
     }
-    perform(node.search(key, announcing: port == 0 ? nil : port, at: now(), using: &numbers))
+    perform(node.startSearch(key, announcing: port == 0 ? nil : port, at: now(), using: &numbers))
 }
 while true {
     let wait = node.nextDeadline.map { Int32(clamping: ($0 - now()).milliseconds + 1) } ?? -1
     var waited = pollfd(fd: udp, events: Int16(POLLIN), revents: 0)
     if poll(&waited, 1, wait) > 0 {
-        var buffer = [UInt8](repeating: 0, count: RendezvousLimits.datagramBytesMaximum + 1)
+        var buffer = [UInt8](repeating: 0, count: DHTLimits.datagramBytesMaximum + 1)
         var from = sockaddr_in()
         var length = size
         let count = withAddress(&from) { recvfrom(udp, &buffer, buffer.count, 0, $0, &length) }

@@ -13,12 +13,12 @@ let role = CommandLine.arguments.dropFirst().first ?? ""
 func enter() -> [SystemError] {
     switch role {
     case "sidecar": Confinement.applySidecarSandbox()
-    case "node": Confinement.enterAsNode()
-    case "issuer": Confinement.enterAsIssuer()
+    case "node": Confinement.confineNodeProcess()
+    case "issuer": Confinement.confineIssuerProcess()
     case "state": Confinement.applyStateProcessSandbox()
     case "http": Confinement.applyHTTPProcessSandbox()
     case "scripts": Confinement.applyScriptProcessSandbox()
-    case "rendezvous": Confinement.enterAsRendezvous()
+    case "rendezvous": Confinement.confineDHTProcess()
     case "parser": Confinement.confineParserProcess()
     case "volume-files": Confinement.confineVolumeFilesProcess()
     default: []

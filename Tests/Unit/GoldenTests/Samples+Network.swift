@@ -35,7 +35,7 @@ extension Samples {
             .detours([given.relay], isOpen: true),
         ]
         try add("reach-message", reach.map(NodeMessage.reach))
-        let gossip: [OverlayMessage] = [
+        let gossip: [GossipControlMessage] = [
             .have([1]), .want([2]), .lack([3]), .slower, .sums(Array(0..<UInt64(Limits.inventoryParts))),
             .holds([4], parts: 5), .later(kind: 999),
         ]
@@ -63,11 +63,11 @@ extension Samples {
         let key = DHTKey(filled(1, 20))!
         try add(
             "rendezvous-order",
-            [RendezvousRequest.begin(at: nodes), .search(key, port: nil), .search(key, port: 2)])
+            [DHTProcessRequest.begin(at: nodes), .search(key, port: nil), .search(key, port: 2)])
         try add(
             "rendezvous-report",
             [
-                RendezvousReport.found(nodes, under: key), .ended(key, .init(asked: 3, answered: 2, kept: 1)),
+                DHTProcessReport.found(nodes, under: key), .ended(key, .init(asked: 3, answered: 2, kept: 1)),
                 .knows(nodes, count: 4),
             ])
     }
@@ -211,6 +211,6 @@ extension Samples {
 
 extension ClientMessage: CanonicalFormat {}
 extension NodeMessage: CanonicalFormat {}
-extension RendezvousRequest: CanonicalFormat {}
-extension RendezvousReport: CanonicalFormat {}
+extension DHTProcessRequest: CanonicalFormat {}
+extension DHTProcessReport: CanonicalFormat {}
 extension NodeConfiguration: CanonicalFormat {}

@@ -62,9 +62,11 @@ struct DHTMessageTests {
         ] {
             let endpoint = try #require(DHTEndpoint(compact: address + [0, 80]))
             let bytes = prefix + [UInt8](repeating: 9, count: 16) + [chance]
-            #expect(try #require(DHTKey(bytes)).isBound(to: endpoint))
-            #expect(!(try #require(DHTKey([bytes[0] ^ 1] + bytes.dropFirst())).isBound(to: endpoint)))
-            #expect(DHTKey(at: endpoint, using: &numbers).isBound(to: endpoint))
+            #expect(try #require(DHTKey(bytes)).isDerivedFromAddress(of: endpoint))
+            #expect(
+                !(try #require(DHTKey([bytes[0] ^ 1] + bytes.dropFirst())).isDerivedFromAddress(of: endpoint))
+            )
+            #expect(DHTKey(at: endpoint, using: &numbers).isDerivedFromAddress(of: endpoint))
         }
     }
 
@@ -76,9 +78,9 @@ struct DHTMessageTests {
         let outside = try place(8, 8, 8, 8)
         let near = try place(192, 168, 1, 2)
         let own = try place(127, 0, 0, 1)
-        #expect(outside.mayRefer(outside) && !outside.mayRefer(near) && !outside.mayRefer(own))
-        #expect(near.mayRefer(outside) && near.mayRefer(near) && !near.mayRefer(own))
-        #expect(own.mayRefer(outside) && own.mayRefer(near) && own.mayRefer(own))
-        #expect(!own.mayRefer(try place(224, 0, 0, 1)) && !own.mayRefer(own.with(port: 0)))
+        #expect(outside.mayReferTo(outside) && !outside.mayReferTo(near) && !outside.mayReferTo(own))
+        #expect(near.mayReferTo(outside) && near.mayReferTo(near) && !near.mayReferTo(own))
+        #expect(own.mayReferTo(outside) && own.mayReferTo(near) && own.mayReferTo(own))
+        #expect(!own.mayReferTo(try place(224, 0, 0, 1)) && !own.mayReferTo(own.with(port: 0)))
     }
 }

@@ -20,11 +20,11 @@ import Testing
         (
             "rendezvous-channel",
             { bytes in
-                if let order = RendezvousRequest(canonical: bytes) {
-                    precondition(RendezvousRequest(canonical: order.encoded()) == order)
+                if let order = DHTProcessRequest(canonical: bytes) {
+                    precondition(DHTProcessRequest(canonical: order.encoded()) == order)
                 }
-                if let report = RendezvousReport(canonical: bytes) {
-                    precondition(RendezvousReport(canonical: report.encoded()) == report)
+                if let report = DHTProcessReport(canonical: bytes) {
+                    precondition(DHTProcessReport(canonical: report.encoded()) == report)
                 }
             }
         ),
@@ -47,11 +47,11 @@ import Testing
             name == "dht-message"
             ? contents.map { DHTMessage([1, 2], $0).encoded(to: endpoint) }
             : [
-                RendezvousRequest.search(key, port: 7400).encoded(),
-                RendezvousRequest.begin(at: [endpoint]).encoded(),
-                RendezvousReport.found([endpoint], under: key).encoded(),
-                RendezvousReport.ended(key, DHTNode.SearchOutcome(asked: 9)).encoded(),
-                RendezvousReport.knows([endpoint], count: 3).encoded(),
+                DHTProcessRequest.search(key, port: 7400).encoded(),
+                DHTProcessRequest.begin(at: [endpoint]).encoded(),
+                DHTProcessReport.found([endpoint], under: key).encoded(),
+                DHTProcessReport.ended(key, DHTNode.SearchOutcome(asked: 9)).encoded(),
+                DHTProcessReport.knows([endpoint], count: 3).encoded(),
             ]
         try Mutations.check(name, of: Self.properties, from: seeds)
     }

@@ -11,7 +11,7 @@ struct FoundEndpointsTests {
 
     @Test("junk addresses get six dials a minute, and an address that several nodes report is dialled first")
     func junk() {
-        var endpoints = FoundEndpoints()
+        var endpoints = DiscoveredAddressScheduler()
         var number = 0
         for second in 0..<600 {
             endpoints.recordFound((0..<100).map { "junk\(number + $0):1" }, at: time(UInt64(second)))
@@ -21,8 +21,9 @@ struct FoundEndpointsTests {
                 endpoints.markDisconnected(address, at: time(UInt64(second)))
             }
         }
-        #expect(endpoints.count <= FoundEndpoints.maximum)
-        #expect(endpoints.tried <= FoundEndpoints.burst + 60 && endpoints.refused == endpoints.tried)
+        #expect(endpoints.count <= DiscoveredAddressScheduler.maximum)
+        #expect(
+            endpoints.tried <= DiscoveredAddressScheduler.burst + 60 && endpoints.refused == endpoints.tried)
         for _ in 0..<8 { endpoints.recordFound(["host:1"], at: time(600)) }
         endpoints.passTime(to: time(610))
         #expect(endpoints.activeAddresses.contains("host:1"))
@@ -33,7 +34,7 @@ struct FoundEndpointsTests {
 
     @Test("an unreachable endpoint is redialled with doubling pauses, and forgotten once no node reports it")
     func pauses() {
-        var endpoints = FoundEndpoints()
+        var endpoints = DiscoveredAddressScheduler()
         endpoints.recordFound(["a:1"], at: time(0))
         var now = time(0)
         var pauses: [UInt64] = []
@@ -52,22 +53,22 @@ struct FoundEndpointsTests {
         "a host that misses peers searches soon and backs off, and otherwise searches every 15 minutes"
     )
     func plan() {
-        var plan = SearchPlan(at: time(0))
+        var plan = DHTSearchSchedule(at: time(0))
         #expect(plan.next == time(0))
         func pauses(_ count: Int, hasFailed: Bool = false) -> [UInt64] {
             (0..<count).map { _ in
                 let now = plan.next ?? time(0)
-                plan.searchStarted()
+                plan.recordSearchStarted()
                 #expect(plan.next == nil)
-                plan.searchFinished(hasFailed: hasFailed, at: now)
+                plan.recordSearchFinished(hasFailed: hasFailed, at: now)
                 return ((plan.next ?? now) - now).milliseconds / 1_000
             }
         }
         #expect(pauses(2) == [900, 900])
-        plan.update(isMissing: true, at: time(1_000))
+        plan.setHostsMissing(true, at: time(1_000))
         #expect(plan.next == time(1_005))
         #expect(pauses(9) == [5, 10, 20, 40, 80, 160, 320, 640, 900])
-        plan.update(isMissing: false, at: time(5_000))
+        plan.setHostsMissing(false, at: time(5_000))
         #expect(pauses(1) == [900])
     }
 }

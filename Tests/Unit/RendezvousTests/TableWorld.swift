@@ -54,7 +54,7 @@ struct TableWorld {
         while members.count < count {
             let index = add(characters[members.count % characters.count])
             members[index].node.setBootstrapNodes(at: [members[0].endpoint, members[index / 2].endpoint])
-            act(index) { $0.join(at: $1, using: &$2) }
+            act(index) { $0.joinDHT(at: $1, using: &$2) }
             run(for: .milliseconds(200))
         }
         run(for: .seconds(60))
@@ -122,7 +122,7 @@ struct TableWorld {
         var answer = DHTMessage.Response(members[index].node.key)
         if case .peers(let key) = question {
             var near = key.bytes
-            for _ in 0..<RendezvousLimits.nodesOfAnswerMaximum {
+            for _ in 0..<DHTLimits.nodesOfAnswerMaximum {
                 near[19] = UInt8(numbers.below(256))
                 near[18] = UInt8(numbers.below(256))
                 answer.nodes.append(

@@ -14,11 +14,11 @@ struct TableWorldTests {
             let entries = (0..<6).map { world.members[turn + 5 * $0].endpoint }
             world.act(host) { node, now, numbers in
                 node.setBootstrapNodes(at: entries)
-                return node.search(key, announcing: 7400, at: now, using: &numbers)
+                return node.startSearch(key, announcing: 7400, at: now, using: &numbers)
             }
         }
         world.run(for: .seconds(60))
-        for host in hosts { world.act(host) { $0.search(key, announcing: 7400, at: $1, using: &$2) } }
+        for host in hosts { world.act(host) { $0.startSearch(key, announcing: 7400, at: $1, using: &$2) } }
         world.run(for: .seconds(60))
         let endpoints = Set(hosts.map { world.members[$0].endpoint.with(port: 7400) })
         return (hosts.map { world.found[$0]?[key] ?? [] }, endpoints)

@@ -25,7 +25,7 @@ struct FileAndProcessTests {
             use: "FileBytes.replace or Durable.rename",
             except: [
                 "LaunchAsUser": "a directory below /run, which no disk holds",
-                "DomainFiles": "a directory of keys, whose sync must not be passed over",
+                "TrustDomainStorage": "a directory of keys, whose sync must not be passed over",
 
                 "SiteServer": "moves a file into Caddy's directory, where nothing may be opened",
                 "DomainImages": "a download, which goes on in its draft after an interruption",

@@ -15,17 +15,19 @@ import Workloads
 
 enum PolicyFiles {
     /// Reads the policies that an earlier node process saved, starting with the current one.
-    static func read(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] { try read(paths.policyFiles) }
-
-    static func readReplaced(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
-        try read(replacedFiles(paths))
+    static func readPoliciesInForce(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
+        try readPolicyFiles(paths.policyFiles)
     }
 
-    private static func replacedFiles(_ paths: MeshPaths) -> [String] {
+    static func readReplacedPolicies(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
+        try readPolicyFiles(replacedPolicyPaths(paths))
+    }
+
+    private static func replacedPolicyPaths(_ paths: MeshPaths) -> [String] {
         (1...Limits.policySettlesMaximum).map { "\(paths.policyDirectory)/replaced-\($0)" }
     }
 
-    private static func read(_ files: [String]) throws(FileError) -> [[UInt8]] {
+    private static func readPolicyFiles(_ files: [String]) throws(FileError) -> [[UInt8]] {
         var policies: [[UInt8]] = []
         for path in files {
             let bytes = try FileBytes.readPrivate(path, limit: Limits.policyBytesMaximum)
@@ -46,8 +48,8 @@ enum PolicyFiles {
 
     /// Saves the replaced policies without syncing them to disk, because other hosts have them too.
     static func save(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
-        let files = replacedFiles(paths)
-        for (path, bytes) in zip(files, policies) where try read([path]) != [bytes] {
+        let files = replacedPolicyPaths(paths)
+        for (path, bytes) in zip(files, policies) where try readPolicyFiles([path]) != [bytes] {
             try FileBytes.replace(path, with: bytes, isDurable: false)
         }
         for path in files.dropFirst(policies.count) { try FileBytes.remove(path) }

@@ -26,7 +26,7 @@ final class IssuerPolicyNotifier {
     }
 
     /// Sends the notice, and retries until it is acknowledged, so that an issuer that is restarting also receives it.
-    func send() {
+    func notifyPolicyChanged() {
         isDue = true
         guard socket == nil else { return }
         let socket = ReconnectingFrameSocket(
@@ -47,7 +47,7 @@ final class IssuerPolicyNotifier {
         case .frame:
             socket?.close()
             socket = nil
-            if isDue { send() }
+            if isDue { notifyPolicyChanged() }
         }
     }
 }

@@ -18,22 +18,22 @@ enum IssuerProgram {
             return NodeProgram.failure
         }
         // Close the other inherited descriptors. Kernels before 5.9 lack the system call, and the descriptors then stay open.
-        try? NodeSubprocess.closeDescriptorsBeyond(1)
+        try? NodeSubprocess.closeInheritedDescriptors(keeping: 1)
         _ = mesh_set_parent_death_signal(SIGKILL)
         guard getppid() != 1 else { return 0 }
-        let watch: ProcessWatch
-        do { watch = try ProcessWatch() } catch {
+        let watch: ProcessExitWatcher
+        do { watch = try ProcessExitWatcher() } catch {
             NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
         let paths = MeshPaths.current()
-        for failure in Confinement.enterAsIssuer() {
+        for failure in Confinement.confineIssuerProcess() {
             NodeProgram.writeLogLine("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         // Start even if the domain is broken. The problem is checked again and reported for each client request.
-        let source = DomainSource(paths: paths)
-        let server = start(source, watch: watch, on: eventLoop)
+        let source = IssuerDomainCache(paths: paths)
+        let server = startServer(source, watch: watch, on: eventLoop)
         watch.run { event in
             switch event {
             case .signal: exit(0)
@@ -42,8 +42,8 @@ enum IssuerProgram {
         }
     }
 
-    private static func start(
-        _ source: DomainSource, watch: ProcessWatch, on eventLoop: any EventLoop
+    private static func startServer(
+        _ source: IssuerDomainCache, watch: ProcessExitWatcher, on eventLoop: any EventLoop
     ) -> NIOLoopBound<IssuerServer> {
         let started = eventLoop.submit {
             let server = IssuerServer(source: source, watch: watch, eventLoop: eventLoop)
@@ -58,14 +58,14 @@ enum IssuerProgram {
 }
 
 /// Caches the issuer's trust domain, and reloads it if its files have changed or the issuer certificate needs renewal.
-struct DomainSource: Sendable {
+struct IssuerDomainCache: Sendable {
     let paths: MeshPaths
     private var domain: IssuerKeyMaterial?
-    private var stamp: [DomainFiles.FileVersion] = []
+    private var stamp: [TrustDomainStorage.FileVersion] = []
 
     init(paths: MeshPaths) {
         self.paths = paths
-        _ = try? current(at: .current())
+        _ = try? currentDomain(at: .current())
     }
 
     /// Whether the node serves all users of the host, running as a dedicated user.
@@ -73,12 +73,14 @@ struct DomainSource: Sendable {
     var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
     var isGuest: Bool { domain?.issuerCertificate.isGuest == true }
 
-    mutating func current(at now: Now) throws(FileError) -> IssuerKeyMaterial {
-        if let domain, stamp == DomainFiles.fileVersion(paths), !domain.shouldSelfRenewIssuer(at: now.wall) {
+    mutating func currentDomain(at now: Now) throws(FileError) -> IssuerKeyMaterial {
+        if let domain, stamp == TrustDomainStorage.publicFileVersions(paths),
+            !domain.shouldSelfRenewIssuer(at: now.wall)
+        {
             return domain
         }
-        let read = try DomainFiles.loadIssuerDomain(in: paths, at: now)
-        stamp = DomainFiles.fileVersion(paths)
+        let read = try TrustDomainStorage.loadIssuerDomain(in: paths, at: now)
+        stamp = TrustDomainStorage.publicFileVersions(paths)
         domain = read
         return read
     }

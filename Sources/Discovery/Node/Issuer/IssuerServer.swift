@@ -17,36 +17,37 @@ final class IssuerServer: ServerConnectionDelegate {
         let startTime: UInt64
     }
 
-    private let watch: ProcessWatch
+    private let watch: ProcessExitWatcher
     private let eventLoop: any EventLoop
-    private var source: DomainSource
+    private var source: IssuerDomainCache
     private var policy: IssuerPolicy
-    private var head: IssuedPolicyHead
+    private var head: IssuerPolicyTracker
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
     /// The running processes that have made requests. A process with a visible PID is watched once, however many requests it makes.
-    private var processes: [ProcessWatch.Token: RequestingProcess] = [:]
-    private var tokens: [Int32: ProcessWatch.Token] = [:]
+    private var processes: [ProcessExitWatcher.Token: RequestingProcess] = [:]
+    private var tokens: [Int32: ProcessExitWatcher.Token] = [:]
     private var lastProcess: UInt64 = 0
-    private var file: RightsFile
+    private var file: ProcessRightsLog
     private var warned: MonotonicTime?
-    private var userNames = UserNamesFile()
+    private var userNames = UserWorkloadRulesCache()
     private var idleTimer: Scheduled<Void>?
 
-    init(source: DomainSource, watch: ProcessWatch, eventLoop: any EventLoop) {
+    init(source: IssuerDomainCache, watch: ProcessExitWatcher, eventLoop: any EventLoop) {
         self.source = source
         self.watch = watch
         self.eventLoop = eventLoop
-        file = RightsFile(path: source.paths.issuerRightsFile)
-        head = IssuedPolicyHead(paths: source.paths)
+        file = ProcessRightsLog(path: source.paths.issuerRightsFile)
+        head = IssuerPolicyTracker(paths: source.paths)
         hosts = HostRegistrar(paths: source.paths)
         policy = IssuerPolicy(
-            ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: TestDurations.leafLifetime)
+            ownUserID: geteuid(), isSystem: source.isSystem,
+            leafLifetime: TestOverridableDurations.leafLifetime)
     }
 
     func serve(_ listener: Int32) {
         restoreSavedRights()
-        readPolicy()
+        reloadPolicyHead()
         let socket = ServerSocket(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
@@ -72,7 +73,7 @@ final class IssuerServer: ServerConnectionDelegate {
         }
     }
 
-    func handleProcessExit(_ token: ProcessWatch.Token) {
+    func handleProcessExit(_ token: ProcessExitWatcher.Token) {
         guard let asker = processes.removeValue(forKey: token) else { return }
         tokens = tokens.filter { $0.value != token }
         policy.handleProcessExit(asker.process)
@@ -97,22 +98,23 @@ final class IssuerServer: ServerConnectionDelegate {
 
     func received(_ frame: [UInt8], from connection: ServerConnection) {
         if frame == IssuerPolicyNotifier.frame {
-            readPolicy()
+            reloadPolicyHead()
             return connection.send(frame)
         }
         if let grant = WorkloadNameGrant(canonical: frame) {
-            connection.send(answer(grant, from: connection))
+            connection.send(handleGrant(grant, from: connection))
             return
         }
         if let order = HostAdminRequest(canonical: frame) {
             let now = Now.current()
-            let reply = hosts.answer(
+            let reply = hosts.handleAdminRequest(
                 order, userID: connection.peer.userID,
-                domain: { () throws(FileError) in try source.current(at: now) }, revokes: head.revokes,
+                domain: { () throws(FileError) in try source.currentDomain(at: now) },
+                isRevoked: head.isKeyRevoked,
                 at: now)
             return connection.send(reply.encoded())
         }
-        let answer = answer(frame, from: connection)
+        let answer = answerCertificateRequest(frame, from: connection)
         if case .refused(let reason) = answer {
             let peer = connection.peer
             NodeProgram.writeLogLine("refused process \(peer.processID) of user \(peer.userID): \(reason)")
@@ -120,45 +122,46 @@ final class IssuerServer: ServerConnectionDelegate {
         connection.send(answer.encoded())
     }
 
-    private func answer(_ frame: [UInt8], from connection: ServerConnection) -> IssuerAnswer {
+    private func answerCertificateRequest(_ frame: [UInt8], from connection: ServerConnection) -> IssuerAnswer
+    {
         let request: IssuerRequest
         do { request = try IssuerRequest(canonical: frame) } catch { return .refused("\(error)") }
         let now = Now.current()
         let domain: IssuerKeyMaterial
         do {
-            domain = try source.current(at: now)
-            policy.policyHead = try head.current(of: domain)
+            domain = try source.currentDomain(at: now)
+            policy.policyHead = try head.currentPolicyHead(of: domain)
         } catch { return .refused("\(error)") }
-        if let refusal = head.refusal(of: request) { return .refused(refusal) }
-        if source.isShared { policy.userNames = userNames.current() }
+        if let refusal = head.revocationRefusalReason(for: request) { return .refused(refusal) }
+        if source.isShared { policy.userNames = userNames.currentRules() }
         let process: IssuerPolicy.Process
-        do { process = try self.process(of: connection) } catch {
+        do { process = try self.watchedPeerProcess(of: connection) } catch {
             return .refused("process \(connection.peer.processID) \(error)")
         }
         warnIfRenewalOverdue(of: domain.issuerCertificate, at: now)
-        func ask() -> IssuerAnswer {
+        func requestCertificate() -> IssuerAnswer {
             policy.issueOrRefuseCertificate(
                 request, from: process, userID: connection.peer.userID, domain: domain, at: now.wall,
                 serial: .random(in: 1...UInt64.max))
         }
-        var answer = ask()
-        if case .refused = answer, reapExitedProcesses() { answer = ask() }
+        var answer = requestCertificate()
+        if case .refused = answer, reapExitedProcesses() { answer = requestCertificate() }
         // Save the granted name before responding, so that the next issuer knows it even if this one crashes.
         if case .issued = answer { saveRights(process) }
         return answer
     }
 
     /// Reloads the policy and saves its head to disk, without waiting for the next certificate request.
-    private func readPolicy() {
+    private func reloadPolicyHead() {
         let now = Now.current()
         do {
-            policy.policyHead = try head.current(of: try source.current(at: now))
+            policy.policyHead = try head.currentPolicyHead(of: try source.currentDomain(at: now))
         } catch { NodeProgram.writeLogLine("\(error)") }
     }
 
-    private func answer(_ grant: WorkloadNameGrant, from connection: ServerConnection) -> [UInt8] {
+    private func handleGrant(_ grant: WorkloadNameGrant, from connection: ServerConnection) -> [UInt8] {
         let process: IssuerPolicy.Process
-        do { process = try self.process(of: connection) } catch {
+        do { process = try self.watchedPeerProcess(of: connection) } catch {
             return IssuerAnswer.refused("process \(connection.peer.processID) \(error)").encoded()
         }
         if let reason = policy.recordGrantOrRefusal(grant, from: process, userID: connection.peer.userID) {
@@ -185,24 +188,27 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 
     /// Returns the process at the other end of `connection`, and starts watching for its exit if necessary.
-    private func process(of connection: ServerConnection) throws(ProcessWatchError) -> IssuerPolicy.Process {
+    private func watchedPeerProcess(of connection: ServerConnection) throws(ProcessWatchError)
+        -> IssuerPolicy.Process
+    {
         let processID = connection.peer.processID
         // A watched process that hasn't exited is uniquely identified by its PID. The exception is 0, which stands for any
         // process that is invisible to this one.
         if processID != 0, let token = tokens[processID], let known = processes[token] {
             return known.process
         }
-        return try watch(try connection.openPidfd(), processID)
+        return try startWatchingProcess(try connection.openPidfd(), processID)
     }
 
-    private func watch(
+    private func startWatchingProcess(
         _ pidfd: Int32, _ processID: Int32
     ) throws(ProcessWatchError) -> IssuerPolicy.Process {
         guard pidfd >= 0, let token = watch.watch(pidfd: pidfd) else { throw ProcessWatchError(errno) }
         lastProcess += 1
         let process = IssuerPolicy.Process(number: lastProcess)
         processes[token] = RequestingProcess(
-            process: process, processID: processID, startTime: ProcessStart.ticks(of: processID) ?? 0)
+            process: process, processID: processID,
+            startTime: ProcessStartTime.clockTicksSinceBoot(of: processID) ?? 0)
         if processID != 0 { tokens[processID] = token }
         return process
     }
@@ -212,26 +218,27 @@ final class IssuerServer: ServerConnectionDelegate {
     /// Saves a process's names and grants, so that they survive a restart of the issuer.
     private func saveRights(_ process: IssuerPolicy.Process) {
         guard let asker = processes.values.first(where: { $0.process == process }),
-            let rights = rights(of: asker)
+            let rights = rightsToSave(of: asker)
         else { return }
-        file.save(rights) { allRights }
+        file.appendNewRights(rights) { allRights }
     }
 
-    private func rights(of asker: RequestingProcess) -> SavedProcessRights? {
+    private func rightsToSave(of asker: RequestingProcess) -> SavedProcessRights? {
         let (instances, grants) = policy.rights(of: asker.process)
         guard asker.startTime > 0, !instances.isEmpty || !grants.isEmpty else { return nil }
         return SavedProcessRights(
             processID: asker.processID, startTime: asker.startTime, instances: instances, grants: grants)
     }
 
-    private var allRights: [SavedProcessRights] { processes.values.compactMap { rights(of: $0) } }
+    private var allRights: [SavedProcessRights] { processes.values.compactMap { rightsToSave(of: $0) } }
 
     private func restoreSavedRights() {
         for rights in file.read() {
-            let process = try? watch(mesh_pidfd_open(rights.processID), rights.processID)
+            let process = try? startWatchingProcess(mesh_pidfd_open(rights.processID), rights.processID)
             // Check the start time after pidfd_open: if the PID still belongs to the saved process, so does the pidfd. Otherwise
             // an unrelated process is watched, which gets no rights.
-            guard let process, ProcessStart.ticks(of: rights.processID) == rights.startTime else {
+            guard let process, ProcessStartTime.clockTicksSinceBoot(of: rights.processID) == rights.startTime
+            else {
                 continue
             }
             policy.restore(rights, to: process)
@@ -240,9 +247,9 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 }
 
-private enum ProcessStart {
+private enum ProcessStartTime {
     /// Returns the process's start time in clock ticks since boot (field 22 of proc(5)'s stat), or nil if that can't be read.
-    static func ticks(of processID: Int32) -> UInt64? {
+    static func clockTicksSinceBoot(of processID: Int32) -> UInt64? {
         guard let bytes = FileBytes.read("/proc/\(processID)/stat") else { return nil }
         // Parse from the last closing parenthesis, because the second field (the process name) may contain any character.
         guard let end = bytes.lastIndex(of: UInt8(ascii: ")")) else { return nil }

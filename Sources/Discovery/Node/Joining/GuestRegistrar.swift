@@ -7,9 +7,9 @@ import Workloads
 /// Handles the issuer's requests about guest tokens. Admitting a guest writes nothing, so it also works if the disk is full.
 struct GuestRegistrar {
     let paths: MeshPaths
-    let signer: HostSigner
+    let signer: HostCertificateSigner
 
-    static func read(_ paths: MeshPaths) throws(FileError) -> GuestTokenRegistry {
+    static func readGuestRegister(_ paths: MeshPaths) throws(FileError) -> GuestTokenRegistry {
         let path: String = paths.guestRegisterFile
         guard let bytes = try FileBytes.readPrivate(path, limit: Limits.guestRegisterBytes) else {
             return GuestTokenRegistry()
@@ -22,10 +22,11 @@ struct GuestRegistrar {
     }
 
     func createToken(
-        _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
-        revokes: ([UInt8]) -> Bool, at now: WallTime
+        _ proofHash: [UInt8], allowedWorkloads names: [IdentityPattern],
+        lifetime life: MonotonicTime.Duration,
+        isRevoked revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws {
-        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
         register.cancelTokens(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
@@ -34,12 +35,12 @@ struct GuestRegistrar {
         let longest = IssuerCertificateRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
-        if let token = register.tokens.last { _ = try signer.certificate(ofGuest: longest, token) }
+        if let token = register.tokens.last { _ = try signer.signGuestCertificate(for: longest, token) }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
     func cancelToken(_ id: [UInt8]) throws(FileError) {
-        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
         register.cancelTokens { $0 == id }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
@@ -49,11 +50,11 @@ struct GuestRegistrar {
     )
         throws -> SharedGuestToken
     {
-        guard let token = try GuestRegistrar.read(paths).tokens.first(where: { $0.id == id }),
+        guard let token = try GuestRegistrar.readGuestRegister(paths).tokens.first(where: { $0.id == id }),
             token.isActive(at: now)
         else { throw JoinRefusal.unknown }
         // A root rotation invalidates the tokens of the previous root.
-        guard signer.isRoot(of: try TrustBundle(canonical: token.bundle)) else {
+        guard signer.isActiveRoot(in: try TrustBundle(canonical: token.bundle)) else {
             throw JoinRefusal.guestTokenEnded
         }
         return try signer.signSharedToken(token, verifier: verifier, addresses: addresses)
@@ -61,33 +62,36 @@ struct GuestRegistrar {
 
     /// Signs a certificate for a guest, whichever manager created the token. The issuer verifies the request again, because it
     /// doesn't trust the node's check.
-    func certify(
-        _ request: GuestRequest, by token: SharedGuestToken, revokes: ([UInt8]) -> Bool, at now: WallTime
+    func signGuestCertificate(
+        _ request: GuestRequest, token: SharedGuestToken, isRevoked revokes: ([UInt8]) -> Bool,
+        at now: WallTime
     )
         throws -> Certificate
     {
         let bundle: TrustBundle = signer.domain.bundle
         guard token.isVerified(by: bundle) else { throw JoinRefusal.guestTokenEnded }
         guard !revokes(signer.domain.issuerKey.publicKey.keyID) else { throw JoinRefusal.noManagerForGuests }
-        return try signer.certificate(
-            ofGuest: token.validateGuestRequest(request, in: bundle.roster, isRevoked: revokes, at: now),
+        return try signer.signGuestCertificate(
+            for: token.validateGuestRequest(request, in: bundle.roster, isRevoked: revokes, at: now),
             token.terms)
     }
 
     /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
     /// doesn't belong to a guest token.
-    func admitLegacyGuest(_ request: IssuerCertificateRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool)
+    func admitLegacyGuest(
+        _ request: IssuerCertificateRequest, proof: [UInt8], isRevoked revokes: ([UInt8]) -> Bool
+    )
         throws
         -> JoinAnswer?
     {
-        var register: GuestTokenRegistry = try GuestRegistrar.read(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.
         register.cancelTokens(where: revokes)
         guard let token = register.token(matchingProof: proof) else { return nil }
         guard !revokes(request.issuerKey.keyID) else { throw JoinRefusal.guestRevoked }
         let grant = try TrustGrant(
             bundle: TrustBundle(canonical: token.bundle), discoveryKey: signer.domain.discoveryKey,
-            issuer: signer.certificate(ofGuest: request, token))
+            issuer: signer.signGuestCertificate(for: request, token))
         return .admitted(grant, by: signer.domain.issuerCertificate.hostName ?? "")
     }
 }

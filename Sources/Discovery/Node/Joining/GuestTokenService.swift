@@ -53,15 +53,15 @@ final class GuestTokenService {
             node.logger.error("ignoring \(file): \(error); the other hosts send their guest tokens again")
         }
         if store?.domain != domain { store = GuestTokenStore(domain: domain) }
-        updateSecrets()
+        rebuildSessionSecrets()
         let shared: Set<[UInt8]> = Set(store?.records.map(\.terms.id) ?? [])
         // Builds of commit `fbf1f80b` didn't store a token's addresses, so use the default: the manager's own endpoints.
         for secret in secrets where !shared.contains(secret.tokenID) {
-            share(secret, addresses: endpoints.map { .endpoint($0) })
+            signAndShareToken(secret, addresses: endpoints.map { .endpoint($0) })
         }
     }
 
-    func share(_ secret: InvitationSecret, addresses: [JoinToken.Address]) {
+    func signAndShareToken(_ secret: InvitationSecret, addresses: [JoinToken.Address]) {
         let announced: Set<JoinToken.Address> = Set(
             (node.delegate.hosts.flatMap(\.endpoints) + node.presence.endpoints).map { .endpoint($0) })
         let order: HostAdminRequest = .shareGuestToken(
@@ -73,30 +73,30 @@ final class GuestTokenService {
                 return
             }
             node.delegate.reloadTrustBundle()
-            insert(token, from: nil)
+            storeAndOfferToken(token, from: nil)
         }
     }
 
-    private func insert(_ token: SharedGuestToken, from sender: TopicTable.Neighbour?) {
+    private func storeAndOfferToken(_ token: SharedGuestToken, from sender: TopicTable.Neighbour?) {
         guard let bundle = node.delegate.bundle,
             store?.insert(token, bundle, isRevoked: node.delegate.revokedKeyIDs.contains, at: .current())
                 == true
         else { return }
-        updateSecrets()
+        rebuildSessionSecrets()
         for neighbour in node.established where neighbour != sender {
             send(.offer([token.recordID]), to: neighbour)
         }
-        save()
+        saveTokens()
     }
 
-    private func updateSecrets() {
+    private func rebuildSessionSecrets() {
         let secrets: [InvitationSecret] =
             store?.records.map { InvitationSecret(sessionOf: $0.verifier) } ?? []
         sessionSecrets = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
         node.updateListenerKeys()
     }
 
-    private func save() {
+    private func saveTokens() {
         let isRetry: Bool = saveRetry != nil
         saveRetry.take()?.cancel()
         do throws(FileError) {
@@ -106,7 +106,7 @@ final class GuestTokenService {
             if !isRetry {
                 node.logger.error("cannot save the guest tokens yet: \(error); retrying every 2 s")
             }
-            saveRetry = node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.save() }
+            saveRetry = node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.saveTokens() }
         }
     }
 
@@ -124,7 +124,7 @@ final class GuestTokenService {
         let current: [SharedGuestToken] = store.records.filter {
             $0.state(in: roster, isRevoked: { _ in false }, at: now) == .active
         }
-        for message in GuestTokenExchange.offers(of: current) { send(message, to: neighbour) }
+        for message in GuestTokenExchange.offerMessages(for: current) { send(message, to: neighbour) }
     }
 
     func handleNeighbourLeft(_ neighbour: TopicTable.Neighbour) {
@@ -146,7 +146,7 @@ final class GuestTokenService {
         case .offer, .fetch, .part:
             switch exchange.receive(message, from: neighbour, store) {
             case .reply(let messages): for message in messages { send(message, to: neighbour) }
-            case .token(let token): insert(token, from: neighbour)
+            case .token(let token): storeAndOfferToken(token, from: neighbour)
             }
         }
     }
@@ -159,40 +159,42 @@ final class GuestTokenService {
 
     /// Runs `body` once the node has had time to fetch the current policy after startup. The policy on disk may predate a token's
     /// cancellation.
-    func afterPolicySync(_ body: @escaping () -> Void) {
+    func runAfterPolicySync(_ body: @escaping () -> Void) {
         guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
             return body()
         }
-        node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.afterPolicySync(body) }
+        node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.runAfterPolicySync(body) }
     }
 
     /// Verifies a guest's join request and obtains its certificate from a manager.
     ///
     /// - Parameter reply: receives the response, or nil if the request is malformed, the token is unknown, or the node has no
     ///   trust bundle.
-    func admit(_ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void)
-    {
-        afterPolicySync { [self] in
+    func handleJoinRequest(
+        _ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void
+    ) {
+        runAfterPolicySync { [self] in
             guard let request = try? GuestRequest(canonical: message), let bundle = node.delegate.bundle,
-                let token = token(of: session, bundle)
+                let token = token(forSession: session, bundle)
             else { return reply(nil) }
             do throws(JoinRefusal) {
                 _ = try token.validateGuestRequest(
                     request, in: bundle.roster, isRevoked: node.delegate.revokedKeyIDs.contains,
                     at: .current())
             } catch { return reply(GuestAnswer(refusing: error)) }
-            certify(request, by: token) { [self] in reply(answer(from: $0, token)) }
+            requestGuestCertificate(request, token: token) { [self] in reply(makeGuestAnswer(from: $0, token))
+            }
         }
     }
 
     /// Returns the token for a join session. A verified record is preferred, because a removed manager may have signed a second
     /// record with the same public key.
-    private func token(of session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
+    private func token(forSession session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
         let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
         return found.first { $0.isVerified(by: bundle) } ?? found.first
     }
 
-    private func answer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestAnswer {
+    private func makeGuestAnswer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestAnswer {
         if case .refused(let reason)? = reply { return GuestAnswer(.refused(reason)) }
         guard case .certificate(let bytes)? = reply, let issuer = try? Certificate(canonical: bytes),
             let first = try? TrustBundle(canonical: token.terms.bundle), let key = node.discoveryKey,
@@ -203,8 +205,8 @@ final class GuestTokenService {
             statements: roster.statements.filter { !first.roster.statements.contains($0) })
     }
 
-    private func certify(
-        _ request: GuestRequest, by token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
+    private func requestGuestCertificate(
+        _ request: GuestRequest, token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
     ) {
         node.askIssuer(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
             if case .certificate? = own { return reply(own) }

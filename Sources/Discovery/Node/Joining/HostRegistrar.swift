@@ -14,13 +14,13 @@ struct HostRegistrar {
     private let invitationsPath: String
     private let certificatePath: String
     private let paths: MeshPaths
-    private let keys: OperatingKeys
+    private let keys: OperatorKeyStore
     private var managers: ManagerRegistrar
     private var register: HostRegistry?
 
     init(paths: MeshPaths) {
         self.paths = paths
-        keys = OperatingKeys(paths: paths)
+        keys = OperatorKeyStore(paths: paths)
         managers = ManagerRegistrar(paths: paths)
         path = paths.hostsFile
         invitationsPath = paths.invitationsFile
@@ -32,9 +32,9 @@ struct HostRegistrar {
     /// - Parameters:
     ///   - userID: the user ID of the requesting process, as reported by the kernel.
     ///   - revokes: returns whether the current policy revokes the key with this ID.
-    mutating func answer(
+    mutating func handleAdminRequest(
         _ order: HostAdminRequest, userID: UInt32, domain: () throws(FileError) -> IssuerKeyMaterial,
-        revokes: ([UInt8]) -> Bool, at now: Now
+        isRevoked revokes: ([UInt8]) -> Bool, at now: Now
     ) -> HostAdminReply {
         guard userID == geteuid() || userID == 0 else {
             return .refused(
@@ -42,21 +42,21 @@ struct HostRegistrar {
                     + " command as the issuer's user")
         }
         do {
-            return try answer(order, domain(), revokes, at: now)
+            return try performAdminRequest(order, domain(), revokes, at: now)
         } catch let refusal as JoinRefusal {
             return .refused("\(refusal)")
         } catch { return .refused("\(error)") }
     }
 
-    private mutating func answer(
+    private mutating func performAdminRequest(
         _ order: HostAdminRequest, _ domain: IssuerKeyMaterial, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         switch order {
-        case .renewal: return renewalRequest(of: domain, at: now.wall)
+        case .renewal: return issuerRenewalRequest(of: domain, at: now.wall)
         case .operating: return try obtainOperatingCertificates(domain, revokes, isUrgent: false, at: now)
         case .offer:
             try managers.recordOwnRootIfNeeded(domain)
-            return try managers.rootOffer(of: domain).map { .request($0) } ?? .done
+            return try managers.signedRootOffer(of: domain).map { .request($0) } ?? .done
         case .take(let bytes):
             let certificate = try Certificate(canonical: bytes)
             if certificate.kind == .issuer {
@@ -68,28 +68,32 @@ struct HostRegistrar {
             try managers.applyStatements(statements, takeovers: takeovers)
         case .confirm(let code): managers.confirmTakeover(code)
         case .takeOver:
-            try managers.takeOver(domain)
+            try managers.takeOverAsManager(domain)
             return try obtainOperatingCertificates(
-                try DomainFiles.loadIssuerDomain(in: paths, at: now), revokes, isUrgent: true, at: now)
+                try TrustDomainStorage.loadIssuerDomain(in: paths, at: now), revokes, isUrgent: true, at: now)
         case .end(let roots, let host, let keys):
             try managers.removeRoots(roots, of: host, keeping: keys, domain)
         case .renew(let request, let shown):
             // A host that isn't a manager ignores the request. The requester asks all its neighbours, because it doesn't know
             // which will answer.
-            guard let signer = HostSigner(domain, at: now.wall) else { break }
-            return try renew(
-                request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
+            guard let signer = HostCertificateSigner(domain, at: now.wall) else { break }
+            return try handleRenewalRequest(
+                request, presented: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes,
+                at: now)
         case .shareGuestToken(let id, let verifier, let addresses):
             let token = try makeGuestRegistrar(domain, at: now).signSharedToken(
                 id, verifier: verifier, addresses: addresses, at: now.wall)
             return .guestToken(token.encoded)
         case .certifyGuest(let token, let request):
-            let certificate: Certificate = try makeGuestRegistrar(domain, at: now).certify(
-                GuestRequest(canonical: request), by: SharedGuestToken(canonical: token), revokes: revokes,
+            let certificate: Certificate = try makeGuestRegistrar(domain, at: now).signGuestCertificate(
+                GuestRequest(canonical: request), token: SharedGuestToken(canonical: token),
+                isRevoked: revokes,
                 at: now.wall)
             return .certificate(certificate.encoded)
         case .invite, .admit, .remove, .promote, .endInvitations, .inviteGuests, .cancelGuests:
-            guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
+            guard let signer = HostCertificateSigner(domain, at: now.wall) else {
+                throw JoinRefusal.noManager
+            }
             return try handleManagerRequest(order, signer, revokes, at: now)
         }
         return .done
@@ -98,12 +102,12 @@ struct HostRegistrar {
     private func makeGuestRegistrar(_ domain: IssuerKeyMaterial, at now: Now) throws(JoinRefusal)
         -> GuestRegistrar
     {
-        guard let signer = HostSigner(domain, at: now.wall) else { throw .noManagerForGuests }
+        guard let signer = HostCertificateSigner(domain, at: now.wall) else { throw .noManagerForGuests }
         return GuestRegistrar(paths: paths, signer: signer)
     }
 
     private mutating func handleManagerRequest(
-        _ order: HostAdminRequest, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+        _ order: HostAdminRequest, _ signer: HostCertificateSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         let domain = signer.domain
         var register = try register ?? readRegister(at: now)
@@ -115,18 +119,19 @@ struct HostRegistrar {
                 proof, allowedWorkloads: names, hostLimit: hosts, for: duration, grantsManagerRole: manages,
                 bundle: domain.bundle.encoded,
                 at: now.monotonic)
-            try save(invitationsOf: register, at: now)
+            try saveInvitations(of: register, at: now)
         case .inviteGuests(let proof, let names, let life):
-            try guests.createToken(proof, toRun: names, for: life, revokes: revokes, at: now.wall)
+            try guests.createToken(
+                proof, allowedWorkloads: names, lifetime: life, isRevoked: revokes, at: now.wall)
         case .cancelGuests(let id): try guests.cancelToken(id)
         case .endInvitations:
             register.expireAllInvitations(at: now.monotonic)
-            try save(invitationsOf: register, at: now)
+            try saveInvitations(of: register, at: now)
         case .admit(let proof, let spec):
             if let refusal = JoinRefusal.forClockSkew(spec.time, at: now.wall) { throw refusal }
             let request = try IssuerCertificateRequest(canonical: spec.request)
             if !register.hasInvitation(proof),
-                let answer = try guests.admitLegacyGuest(request, by: proof, revokes: revokes)
+                let answer = try guests.admitLegacyGuest(request, proof: proof, isRevoked: revokes)
             {
                 return .admitted(answer)
             }
@@ -139,7 +144,7 @@ struct HostRegistrar {
                 try HostRegistry.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
             }
             let taken =
-                knownNames(domain) { $0 == key || revokes($0) }
+                knownHostNames(domain) { $0 == key || revokes($0) }
                 + roster.managers.filter { $0.hostKeyID != key }.map(\.host)
             let host = try register.admitHost(
                 request, proof: proof, ownName: own, otherNames: taken,
@@ -148,7 +153,7 @@ struct HostRegistrar {
             let grant = TrustGrant(
                 bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
                 discoveryKey: domain.discoveryKey,
-                issuer: try signer.certificate(host))
+                issuer: try signer.signIssuerCertificate(host))
             // Save the register before responding, so that the next issuer knows every host that has a certificate.
             try save(register, at: now)
             return .admitted(
@@ -162,7 +167,7 @@ struct HostRegistrar {
             else { break }
             guard admitted.count < Limits.managersMaximum else { throw JoinRefusal.tooManyManagers }
             if let offer = managers.offers[name], !revokes(offer.issuer.signingKey.keyID) {
-                try managers.sign(.admission, offer, domain)
+                try managers.signAndAddStatement(.admission, offer, domain)
             } else {
                 try register.promoteToManager(name)
                 try save(register, at: now)
@@ -176,7 +181,9 @@ struct HostRegistrar {
     /// can't be read.
     ///
     /// - Parameter isLeftOut: returns whether to omit the host whose issuer has this key ID.
-    private func knownNames(_ domain: IssuerKeyMaterial, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
+    private func knownHostNames(_ domain: IssuerKeyMaterial, excluding isLeftOut: ([UInt8]) -> Bool)
+        -> [String]
+    {
         guard
             let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
             let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
@@ -186,25 +193,27 @@ struct HostRegistrar {
 
     // MARK: Other hosts' keys
 
-    private mutating func renew(
-        _ bytes: [UInt8], shown: Certificate?, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    private mutating func handleRenewalRequest(
+        _ bytes: [UInt8], presented shown: Certificate?, _ signer: HostCertificateSigner,
+        _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         let register = try register ?? readRegister(at: now)
         self.register = register
         guard let request = try? OperatingKeyRequest(canonical: bytes) else {
             let request = try IssuerCertificateRequest(canonical: bytes)
             try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
-            let shown = signer.trustedCertificate(shown, of: request.issuerKey)
-            let host = try signer.host(showing: shown) ?? register.registeredHost(for: request)
-            return signer.mayRenewNow(after: shown)
-                ? .certificate(try signer.certificate(host).encoded) : .done
+            let shown = signer.trustedIssuerCertificate(shown, forKey: request.issuerKey)
+            let host = try signer.registerEntry(from: shown) ?? register.registeredHost(for: request)
+            return signer.mayRenewNow(replacing: shown)
+                ? .certificate(try signer.signIssuerCertificate(host).encoded) : .done
         }
         guard request.domain == signer.domain.bundle.id, let host = request.host else {
             return .refused("the request is for another trust domain, or has no host name")
         }
         try HostRegistrar.checkNotRevoked([request.key, host], revokes)
         if request.kind == .root {
-            guard let issuer = signer.trustedCertificate(shown, of: host), let root = request.former,
+            guard let issuer = signer.trustedIssuerCertificate(shown, forKey: host),
+                let root = request.former,
                 root.kind == .root,
                 root.signingKey == request.key
             else { return .refused("the offered root certificate doesn't belong to the requesting host") }
@@ -213,9 +222,9 @@ struct HostRegistrar {
                 ManagerRegistrar.OfferedRoot(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
             return .done
         }
-        if !signer.mayOperate(request) { _ = try register.operatorHost(for: request) }
-        return signer.mayRenewNow(after: request.former)
-            ? .certificate(try signer.certificate(request).encoded) : .done
+        if !signer.mayHoldOperatingKey(request) { _ = try register.operatorHost(for: request) }
+        return signer.mayRenewNow(replacing: request.former)
+            ? .certificate(try signer.signOperatingCertificate(request).encoded) : .done
     }
 
     /// Throws if any of the keys is revoked. The register can't be relied on, because it still lists hosts that another manager
@@ -246,18 +255,18 @@ struct HostRegistrar {
                 break
             }
             let request = try OperatingKeyRequest(canonical: bytes)
-            guard let signer = HostSigner(domain, at: now.wall),
+            guard let signer = HostCertificateSigner(domain, at: now.wall),
                 isUrgent || domain.rootKey != nil
-                    || request.former != nil && signer.mayRenewNow(after: request.former)
+                    || request.former != nil && signer.mayRenewNow(replacing: request.former)
             else { return .request(bytes) }
-            try keys.installCertificate(try signer.certificate(request), domain)
+            try keys.installCertificate(try signer.signOperatingCertificate(request), domain)
         }
         return .done
     }
 
     /// Returns a renewal request if the issuer certificate is due for renewal, and `.done` otherwise or on a guest or the first
     /// host. A manager that gets no response renews its own certificate (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
-    private func renewalRequest(of domain: IssuerKeyMaterial, at now: WallTime) -> HostAdminReply {
+    private func issuerRenewalRequest(of domain: IssuerKeyMaterial, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
             domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
@@ -308,11 +317,11 @@ struct HostRegistrar {
     /// Saves the register. The invitations are written first, so that a power failure between the two writes can't make a used
     /// join token valid again.
     private func save(_ register: HostRegistry, at now: Now) throws(FileError) {
-        try save(invitationsOf: register, at: now)
+        try saveInvitations(of: register, at: now)
         try FileBytes.replace(path, with: register.encoded())
     }
 
-    private func save(invitationsOf register: HostRegistry, at now: Now) throws(FileError) {
+    private func saveInvitations(of register: HostRegistry, at now: Now) throws(FileError) {
         guard let bytes = register.encodedInvitations(bootID: Now.boot, at: now) else {
             return try FileBytes.remove(invitationsPath)
         }

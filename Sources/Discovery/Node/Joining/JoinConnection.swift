@@ -21,7 +21,7 @@ final class JoinConnection: ChannelInboundHandler {
     init(_ secret: InvitationSecret, logger: Logger, respond: @escaping ([UInt8], @escaping Reply) -> Void) {
         self.logger = logger
         self.respond = respond
-        session = JoinSession(answering: secret, ephemeral: HostCredential.makeEphemeralKey())
+        session = JoinSession(answering: secret, ephemeral: HostCredentialRenewer.makeEphemeralKey())
     }
 
     func channelActive(context: ChannelHandlerContext) {

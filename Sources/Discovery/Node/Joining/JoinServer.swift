@@ -27,7 +27,7 @@ final class JoinServer {
     }
 
     private var invitations: [TrustDomainID: Invitation] = [:]
-    private(set) var guestSecrets: GuestSecrets
+    private(set) var guestSecrets: GuestTokenSecretStore
     private let file: String
     private let issuerSocket: String
     private let logger: Logger
@@ -40,9 +40,9 @@ final class JoinServer {
         issuerSocket = paths.issuerSocket
         self.logger = logger
         self.eventLoop = eventLoop
-        guestSecrets = GuestSecrets(paths)
-        restore(at: Now.current())
-        do throws(FileError) { try guestSecrets.restore() } catch {
+        guestSecrets = GuestTokenSecretStore(paths)
+        loadSavedInvitations(at: Now.current())
+        do throws(FileError) { try guestSecrets.loadFromDisk() } catch {
             logger.error("guests cannot join: \(error)")
         }
     }
@@ -56,7 +56,7 @@ final class JoinServer {
         guard let duration else { return try guestSecrets.add(secret) }
         invitations = invitations.filter { now.monotonic < $0.value.until + Limits.invitationMemory }
         invitations[secret.opaqueDomainID] = Invitation(secret: secret, until: now.monotonic + duration)
-        do throws(FileError) { try save(at: now) } catch {
+        do throws(FileError) { try saveOpenInvitations(at: now) } catch {
             invitations[secret.opaqueDomainID] = nil
             throw error
         }
@@ -71,7 +71,7 @@ final class JoinServer {
 
     // MARK: Persistence
 
-    private func restore(at now: Now) {
+    private func loadSavedInvitations(at now: Now) {
         do {
             let bytes = try FileBytes.readPrivate(file, limit: Limits.hostsFileBytesMaximum, isSecret: true)
             guard let bytes else { return }
@@ -84,10 +84,10 @@ final class JoinServer {
     }
 
     private func pruneSavedSecrets() {
-        do throws(FileError) { try save(at: Now.current()) } catch { logger.error("\(error)") }
+        do throws(FileError) { try saveOpenInvitations(at: Now.current()) } catch { logger.error("\(error)") }
     }
 
-    private func save(at now: Now) throws(FileError) {
+    private func saveOpenInvitations(at now: Now) throws(FileError) {
         timer?.cancel()
         timer = nil
         let open = invitations.values.filter { !$0.isUsedUp && now.monotonic < $0.until }
@@ -104,7 +104,7 @@ final class JoinServer {
 
     // MARK: Connections
 
-    func add(to keys: inout HandshakeTagKeys) {
+    func addTagKeys(to keys: inout HandshakeTagKeys) {
         for (place, secret) in guestSecrets.all {
             keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
         }
@@ -118,14 +118,16 @@ final class JoinServer {
         let place: TrustDomainID = flight.preamble.domain
         let connection: JoinConnection
         if let secret = invitations[place]?.secret {
-            connection = JoinConnection(secret, logger: logger) { self.admit($0, by: secret, then: $1) }
+            connection = JoinConnection(secret, logger: logger) {
+                self.forwardJoinRequest($0, secret: secret, then: $1)
+            }
         } else if let secret = guestSecrets.all[place] {
             connection = JoinConnection(secret, logger: logger) { request, reply in
-                guests.afterPolicySync { self.admit(request, by: secret, then: reply) }
+                guests.runAfterPolicySync { self.forwardJoinRequest(request, secret: secret, then: reply) }
             }
         } else if let secret = guests.sessionSecrets[place] {
             connection = JoinConnection(secret, logger: logger) { request, reply in
-                guests.admit(request, in: secret) { reply($0.map { ($0.answer, $0.encoded()) }) }
+                guests.handleJoinRequest(request, in: secret) { reply($0.map { ($0.answer, $0.encoded()) }) }
             }
         } else {
             return Socket.abort(socket)
@@ -140,11 +142,11 @@ final class JoinServer {
             .withConnectedSocket(socket)
     }
 
-    private func admit(
-        _ message: [UInt8], by secret: InvitationSecret, then reply: @escaping JoinConnection.Reply
+    private func forwardJoinRequest(
+        _ message: [UInt8], secret: InvitationSecret, then reply: @escaping JoinConnection.Reply
     ) {
         guard let request = try? JoinRequest(canonical: message) else { return reply(nil) }
-        IssuerQuery(.admit(proof: secret.proof, request), to: issuerSocket, on: eventLoop) {
+        IssuerAdminCall(.admit(proof: secret.proof, request), to: issuerSocket, on: eventLoop) {
             let answer: JoinAnswer
             switch $0 {
             case .admitted(let given, let isLast)?:

@@ -36,11 +36,11 @@ struct ManagerRegistrar {
 
     /// Returns a signed request that offers this host's root to the managers. Returns nil if this host is already a manager or
     /// may not run all workloads, or if the domain's root is offline.
-    func rootOffer(of domain: IssuerKeyMaterial) throws -> [UInt8]? {
+    func signedRootOffer(of domain: IssuerKeyMaterial) throws -> [UInt8]? {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
         else { return nil }
-        let (key, root) = try ownRoot(domain)
+        let (key, root) = try loadOrCreateOwnRoot(domain)
         return OperatingKeyRequest(
             domain: domain.bundle.id, key: key.publicKey, host: domain.issuerKey.publicKey, kind: .root,
             former: root
@@ -50,22 +50,28 @@ struct ManagerRegistrar {
     /// Adds a manager statement for this host's own root if the roster has statements but none for that root. This happens to the
     /// first host after a root rotation.
     func recordOwnRootIfNeeded(_ domain: IssuerKeyMaterial) throws {
-        guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
+        guard !domain.bundle.roster.statements.isEmpty, let own = try selfAdmissionStatement(domain) else {
+            return
+        }
         try addToBundle([own], isOwn: true)
     }
 
     /// Returns a statement in which the first host identifies its own root, so that another manager can remove that root. Returns
     /// nil if such a statement exists, or if this host holds no active root of the trust bundle.
-    private func ownAdmission(_ domain: IssuerKeyMaterial) throws -> ManagerStatement? {
+    private func selfAdmissionStatement(_ domain: IssuerKeyMaterial) throws -> ManagerStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
             let own = domain.bundle.roots.first(where: { $0.signingKey == key.publicKey })
         else { return nil }
-        return try ManagerRegistrar.statement(.admission, own, domain.issuerCertificate, by: key)
+        return try ManagerRegistrar.makeStatement(.admission, own, domain.issuerCertificate, by: key)
     }
 
-    private func ownRoot(_ domain: IssuerKeyMaterial) throws -> (key: SigningKeyPair, root: Certificate) {
-        let key = try OperatingKeys.key(paths.managerKeyFile) ?? OperatingKeys.makeKey(paths.managerKeyFile)
+    private func loadOrCreateOwnRoot(_ domain: IssuerKeyMaterial) throws -> (
+        key: SigningKeyPair, root: Certificate
+    ) {
+        let key =
+            try OperatorKeyStore.readKey(paths.managerKeyFile)
+            ?? OperatorKeyStore.createKeyFile(paths.managerKeyFile)
         if let known = domain.bundle.roster.statements.first(where: { $0.root.signingKey == key.publicKey }) {
             return (key, known.root)
         }
@@ -76,11 +82,12 @@ struct ManagerRegistrar {
         return (key, try contents.signed(by: key))
     }
 
-    func takeOver(_ domain: IssuerKeyMaterial) throws {
+    func takeOverAsManager(_ domain: IssuerKeyMaterial) throws {
         guard domain.activeRoot == nil else { return }
-        let (key, root) = try ownRoot(domain)
+        let (key, root) = try loadOrCreateOwnRoot(domain)
         try addToBundle(
-            [try ManagerRegistrar.statement(.takeover, root, domain.issuerCertificate, by: key)], isOwn: true)
+            [try ManagerRegistrar.makeStatement(.takeover, root, domain.issuerCertificate, by: key)],
+            isOwn: true)
     }
 
     // MARK: Other hosts' roots
@@ -98,17 +105,21 @@ struct ManagerRegistrar {
         else { return }
         if offers.count < Limits.registeredHostsMaximum || offers[name] != nil { offers[name] = offer }
         let count = max(roster.managers.count, 1)
-        if isInvited, count < Limits.managersMaximum { return try sign(.admission, offer, domain) }
+        if isInvited, count < Limits.managersMaximum {
+            return try signAndAddStatement(.admission, offer, domain)
+        }
         guard count + roster.standbys.count < Limits.managersByInvitation,
             !roster.standbys.contains(where: { $0.hostKeyID == offer.issuer.signingKey.keyID })
         else { return }
-        try sign(.standby, offer, domain)
+        try signAndAddStatement(.standby, offer, domain)
     }
 
-    func sign(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial) throws {
+    func signAndAddStatement(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial)
+        throws
+    {
         guard let key = domain.activeRoot else { return }
-        let statement = try ManagerRegistrar.statement(kind, offer.root, offer.issuer, by: key)
-        try addToBundle([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
+        let statement = try ManagerRegistrar.makeStatement(kind, offer.root, offer.issuer, by: key)
+        try addToBundle([try selfAdmissionStatement(domain), statement].compactMap { $0 }, isOwn: true)
     }
 
     /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
@@ -150,7 +161,7 @@ struct ManagerRegistrar {
         }
     }
 
-    private static func statement(
+    private static func makeStatement(
         _ kind: ManagerStatement.Kind, _ root: Certificate, _ issuer: Certificate, by key: SigningKeyPair
     ) throws -> ManagerStatement {
         try ManagerStatement(
@@ -164,9 +175,9 @@ struct ManagerRegistrar {
         _ statements: [ManagerStatement], isOwn: Bool = false,
         accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in true }
     ) throws {
-        let lock = try DomainFiles.lock(paths)
+        let lock = try TrustDomainStorage.acquireExclusiveLock(paths)
         defer { close(lock) }
-        guard let bundle = try DomainFiles.readPublicData(in: paths)?.bundle else { return }
+        guard let bundle = try TrustDomainStorage.readPublicData(in: paths)?.bundle else { return }
         let next = try bundle.applying(statements, acceptsTakeover: accepts)
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }

@@ -15,14 +15,14 @@ import Transport
 
 /// The multicast sockets for LAN discovery. Must be used on one event loop.
 final class LANDiscoverySocket {
-    private struct Family {
+    private struct AddressFamilySocket {
         let group: Endpoint
         let socket: Int32
         let channel: EventLoopFuture<any Channel>
         var devices: Set<Int32> = []
     }
 
-    private var families: [Family] = []
+    private var families: [AddressFamilySocket] = []
 
     /// The multicast groups 239.255.74.0 and ff12::6d65:7368, which this project chose from freely usable ranges. The UDP port is
     /// the nodes' default port.
@@ -40,7 +40,7 @@ final class LANDiscoverySocket {
         for group in LANDiscoverySocket.groups {
             // Tolerate a failure in one address family, because the kernel may support only the other.
             do throws(SystemError) {
-                let socket = try LANDiscoverySocket.open(group)
+                let socket = try LANDiscoverySocket.openMulticastSocket(group)
                 let channel = DatagramBootstrap(group: eventLoop)
                     .channelOption(
                         .recvAllocator,
@@ -53,7 +53,7 @@ final class LANDiscoverySocket {
                         }
                     }
                     .withBoundSocket(socket)
-                families.append(Family(group: group, socket: socket, channel: channel))
+                families.append(AddressFamilySocket(group: group, socket: socket, channel: channel))
             } catch { problem = error }
         }
         guard !families.isEmpty else { throw problem }
@@ -69,14 +69,17 @@ final class LANDiscoverySocket {
         for index in families.indices {
             let isIPv4 = families[index].group.address.isIPv4
             for device in devices {
-                if families[index].devices.insert(device).inserted { join(device, families[index]) }
+                if families[index].devices.insert(device).inserted {
+                    joinMulticastGroup(device, families[index])
+                }
                 let family = families[index]
                 let chosen =
                     isIPv4
                     ? Socket.set(
-                        .ip(Option.device), bytes: LANDiscoverySocket.membershipRequest(device),
+                        .ip(MulticastSocketOption.device),
+                        bytes: LANDiscoverySocket.membershipRequest(device),
                         on: family.socket)
-                    : Socket.set(.ipv6(Option.device6), to: device, on: family.socket)
+                    : Socket.set(.ipv6(MulticastSocketOption.device6), to: device, on: family.socket)
                 if chosen { Socket.sendDatagram(datagram, by: family.socket, to: family.group) }
             }
         }
@@ -84,7 +87,7 @@ final class LANDiscoverySocket {
 
     // MARK: Sockets
 
-    private static func open(_ group: Endpoint) throws(SystemError) -> Int32 {
+    private static func openMulticastSocket(_ group: Endpoint) throws(SystemError) -> Int32 {
         let isIPv4 = group.address.isIPv4
         guard let socket = Socket.make(group.socketFamily, .datagrams, isBlocking: false) else {
             throw SystemError("socket for \(group)")
@@ -92,10 +95,10 @@ final class LANDiscoverySocket {
         // Nodes of several users share the port.
         Socket.set(.reuseAddress, on: socket)
         if isIPv4 {
-            Socket.set(.ip(Option.loop), to: 0, on: socket)
+            Socket.set(.ip(MulticastSocketOption.loop), to: 0, on: socket)
         } else {
             Socket.set(.ipv6Only, on: socket)
-            Socket.set(.ipv6(Option.loop6), to: 0, on: socket)
+            Socket.set(.ipv6(MulticastSocketOption.loop6), to: 0, on: socket)
         }
         // For IPv6, bind to the wildcard address, because binding to a link-local group requires naming an interface.
         let endpoint = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
@@ -107,13 +110,14 @@ final class LANDiscoverySocket {
         return socket
     }
 
-    private func join(_ device: Int32, _ family: Family) {
+    private func joinMulticastGroup(_ device: Int32, _ family: AddressFamilySocket) {
         if family.group.address.isIPv4 {
             Socket.set(
-                .ip(Option.join), bytes: LANDiscoverySocket.membershipRequest(device), on: family.socket)
+                .ip(MulticastSocketOption.join), bytes: LANDiscoverySocket.membershipRequest(device),
+                on: family.socket)
         } else {
-            let request = family.group.address.bytes + LANDiscoverySocket.bytes(device)
-            Socket.set(.ipv6(Option.join6), bytes: request, on: family.socket)
+            let request = family.group.address.bytes + LANDiscoverySocket.nativeEndianBytes(device)
+            Socket.set(.ipv6(MulticastSocketOption.join6), bytes: request, on: family.socket)
         }
     }
 
@@ -132,13 +136,15 @@ final class LANDiscoverySocket {
 
     /// Returns a `struct ip_mreqn` with the IPv4 group, no local address, and the interface index.
     private static func membershipRequest(_ device: Int32) -> [UInt8] {
-        groups[0].address.bytes + [0, 0, 0, 0] + bytes(device)
+        groups[0].address.bytes + [0, 0, 0, 0] + nativeEndianBytes(device)
     }
 
-    private static func bytes(_ number: Int32) -> [UInt8] { withUnsafeBytes(of: number) { Array($0) } }
+    private static func nativeEndianBytes(_ number: Int32) -> [UInt8] {
+        withUnsafeBytes(of: number) { Array($0) }
+    }
 
     /// Socket option numbers from <linux/in.h> and <linux/in6.h>. The Glibc module exports only some of them.
-    private enum Option {
+    private enum MulticastSocketOption {
         static let device: Int32 = 32
         static let loop: Int32 = 34
         static let join: Int32 = 35

@@ -161,11 +161,11 @@ final class NeighbourLink: ChannelInboundHandler {
         if !output.isEmpty, let context {
             context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: output)), promise: nil)
         }
-        setTimer()
+        scheduleSessionTimer()
     }
 
     /// Sets a single timer for the session's next deadline. If the deadline has moved later, the timer is rescheduled when it fires.
-    private func setTimer() {
+    private func scheduleSessionTimer() {
         guard timer == nil, let context, let deadline = session.nextDeadline else { return }
         let duration = deadline - MonotonicTime.current()
         timer = context.eventLoop.assumeIsolated().scheduleTask(

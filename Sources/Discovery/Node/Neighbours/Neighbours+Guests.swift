@@ -9,17 +9,17 @@ import SidecarProtocol
 import SystemIO
 
 extension Neighbours {
-    func guestConnected(_ link: NeighbourLink, issuer: Certificate) {
+    func handleGuestConnected(_ link: NeighbourLink, issuer: Certificate) {
         guard link.seed == nil else { return link.close("the node at this address is a guest") }
         guests.insert(link.neighbour)
         logger.info("guest \(link.name) is connected")
         if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
-        delegate.handleNeighbour(.guestCame(link.neighbour, issuer: issuer))
+        delegate.handleNeighbourEvent(.guestCame(link.neighbour, issuer: issuer))
     }
 
-    func guestDisconnected(_ link: NeighbourLink, reason: String) {
+    func handleGuestDisconnected(_ link: NeighbourLink, reason: String) {
         logger.info("guest \(link.name) is disconnected: \(reason)")
-        delegate.handleNeighbour(.neighbourLeft(link.neighbour))
+        delegate.handleNeighbourEvent(.neighbourLeft(link.neighbour))
         relays.removeNeighbour(link.neighbour)
     }
 
@@ -30,17 +30,17 @@ extension Neighbours {
         }
         let former: Certificate? = guestIssuer
         guestIssuer = issuer
-        if isOutdated(former) { perform(neighbourhood.guestRenewed(at: .current())) }
+        if isGuestIssuerOutdated(former) { perform(neighbourhood.reconnectAfterGuestRenewal(at: .current())) }
     }
 
     /// Returns whether this guest's current certificate has a different root or token than `issuer`.
-    func isOutdated(_ issuer: Certificate?) -> Bool {
+    func isGuestIssuerOutdated(_ issuer: Certificate?) -> Bool {
         guard let issuer, let guestIssuer else { return false }
         return issuer.issuerKeyID != guestIssuer.issuerKeyID
             || issuer.guestTokenID != guestIssuer.guestTokenID
     }
 
-    func shareGuestTokens(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
+    func updateGuestTokenExchange(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
         switch message {
         case .guest(.token(let message)): guestTokens.handle(message, from: neighbour)
         // Offer the guest tokens again after the neighbour's trust bundle changes. The neighbour may have refused the tokens of a
@@ -57,7 +57,7 @@ extension Neighbours {
         return established.filter { neighbour in
             guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
             // If the roster is empty, try all neighbours, because no statement names the first host while it is the only manager.
-            return (managers.isEmpty || managers.contains(host)) && !delegate.isRemoved(link)
+            return (managers.isEmpty || managers.contains(host)) && !delegate.isPeerRemovedFromDomain(link)
         }
     }
 

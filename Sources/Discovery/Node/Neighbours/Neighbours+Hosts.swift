@@ -30,7 +30,8 @@ extension Neighbours {
         replacements += 1
         logger.warning(
             "replacing neighbour \(link.name): \(fault); \(replacements) replaced since startup")
-        perform(neighbourhood.avoid(neighbour, because: fault, at: MonotonicTime.current()))
+        perform(
+            neighbourhood.disconnectAndExcludeHost(neighbour, because: fault, at: MonotonicTime.current()))
     }
 
     // MARK: Removed hosts
@@ -38,7 +39,7 @@ extension Neighbours {
     private static let removal = "the current policy has removed this host"
 
     /// Disconnects the neighbours that the policy has removed, after 2 seconds so that they can learn of their removal.
-    func disconnectRevoked(from revoked: Set<[UInt8]>) {
+    func disconnectRevokedNeighbours(keyIDs revoked: Set<[UInt8]>) {
         for link in links.values where link.isCertifiedByAny(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
         }
@@ -51,7 +52,7 @@ extension Neighbours {
         else { return link.close(Neighbours.removal) }
         link.isShownRemoval = true
         sendManagerStatements(of: bundle, to: link)
-        delegate.removalMessages(after: nil).forEach(link.send)
+        delegate.removalNoticeMessages(after: nil).forEach(link.send)
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(Neighbours.removal) }
     }
 
@@ -60,7 +61,7 @@ extension Neighbours {
     /// Checks whether a disconnected host still accepts connections at any of its endpoints, and reports it as silent if not.
     func probeHost(_ host: String, at endpoints: [Endpoint]) {
         guard let target = endpoints.first?.socketAddress else {
-            return delegate.handleNeighbour(.hostIsSilent(host))
+            return delegate.handleNeighbourEvent(.hostIsSilent(host))
         }
         testConnection(target) { isReached in
             if !isReached { self.probeHost(host, at: Array(endpoints.dropFirst())) }
@@ -80,13 +81,13 @@ extension Neighbours {
     }
 
     /// Asks a node that this one has dialled to test whether it can connect back.
-    func askForProbe(_ link: NeighbourLink) {
+    func requestReachabilityProbe(_ link: NeighbourLink) {
         guard link.seed != nil, let port = presence.endpoints.first?.port else { return }
         link.send(.probe(port: port))
     }
 
     /// Tests a port for a neighbour and sends it the result. Only the neighbour's own source address is probed.
-    func probe(_ neighbour: TopicTable.Neighbour, port: UInt16) {
+    func probeNeighbourPort(_ neighbour: TopicTable.Neighbour, port: UInt16) {
         guard let address = links[neighbour]?.address else { return }
         let endpoint = Endpoint(address, port)
         guard let target = endpoint.socketAddress else { return }
@@ -101,12 +102,12 @@ extension Neighbours {
     /// Requests any due certificates for this host's issuer, operator key and policy key, and offers this host's root to the managers.
     ///
     /// - Parameter neighbour: the neighbour to ask, or nil to ask all of them.
-    func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
+    func renewCertificates(via neighbour: TopicTable.Neighbour? = nil) {
         // A guest requests nothing here, because its launcher renews the issuer certificate with the guest token.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
             askIssuer(order) { reply in
-                if order == .operating { self.presence.checkOperatingKeys() }
+                if order == .operating { self.presence.announceIfKeysChanged() }
                 // If there is no request, reload the trust files, because a manager may have signed the certificate itself.
                 guard case .request(let request)? = reply else { return self.delegate.reloadTrustBundle() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
@@ -117,7 +118,7 @@ extension Neighbours {
     }
 
     /// Passes a neighbour's renewal request to the local issuer, and sends back the certificate if the issuer signs one.
-    func renewIssuer(of neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
+    func handleRenewalRequest(from neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
         askIssuer(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
@@ -145,7 +146,7 @@ extension Neighbours {
     func askIssuer(_ order: HostAdminRequest, _ completion: @escaping (HostAdminReply?) -> Void) {
         questions += 1
         let number = questions
-        let question = IssuerQuery(order, to: issuerSocket, on: eventLoop) { reply in
+        let question = IssuerAdminCall(order, to: issuerSocket, on: eventLoop) { reply in
             self.asked[number] = nil
             completion(reply)
         }

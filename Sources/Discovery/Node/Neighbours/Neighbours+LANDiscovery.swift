@@ -13,7 +13,8 @@ extension Neighbours {
     func announceOnLAN() {
         guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
         socket.send(
-            lanAnnouncement.sealed(under: key, salt: HostCredential.randomBytes(LANAnnouncement.saltBytes)))
+            lanAnnouncement.sealed(
+                under: key, salt: HostCredentialRenewer.randomBytes(LANAnnouncement.saltBytes)))
     }
 
     /// Returns the LAN discovery socket, opening it on first use, or nil if it can't be opened. If the config disables LAN
@@ -41,7 +42,7 @@ extension Neighbours {
         guard lanAnnouncements.tryTakeToken(at: MonotonicTime.current()), let key = discoveryKey,
             let lanAnnouncement = LANAnnouncement(opening: datagram, under: key)
         else { return }
-        delegate.handleNeighbour(.discovered(lanAnnouncement))
+        delegate.handleNeighbourEvent(.discovered(lanAnnouncement))
     }
 }
 

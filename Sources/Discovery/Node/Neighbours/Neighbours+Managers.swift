@@ -48,7 +48,7 @@ extension Neighbours {
         scheduleStatementImport()
     }
 
-    func importStatements(fromClosed link: NeighbourLink) {
+    func importManagerStatements(fromClosed link: NeighbourLink) {
         // Fall back to the handshake's statements, because a host whose root was removed completes its side of the handshake but
         // receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
@@ -63,10 +63,10 @@ extension Neighbours {
         guard !learning.isDue else { return }
         learning.isDue = true
         guard !learning.isAsking else { return }
-        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.importStatements() }
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.importManagerStatements() }
     }
 
-    private func importStatements() {
+    private func importManagerStatements() {
         learning.isDue = false
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
@@ -82,18 +82,18 @@ extension Neighbours {
             })
         guard !offered.isEmpty else { return }
         learning.isAsking = true
-        askIssuer(.learn(statements: offered, takeovers: acceptedTakeovers(among: offered, roster))) { _ in
+        askIssuer(.learn(statements: offered, takeovers: acceptedTakeoverIDs(in: offered, roster))) { _ in
             self.learning.isAsking = false
             self.delegate.reloadTrustBundle()
-            if self.learning.isDue { self.importStatements() }
+            if self.learning.isDue { self.importManagerStatements() }
         }
     }
 
     /// Returns the IDs of the offered statements by which a host takes over as manager, if this node accepts them. A node that
     /// has just started accepts none, because it hasn't had time to hear from a manager.
-    private func acceptedTakeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
+    private func acceptedTakeoverIDs(in offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
-        let silence = TestDurations.takeoverSilence / 2
+        let silence = TestOverridableDurations.takeoverSilence / 2
         guard now.monotonic - learning.since >= min(silence, .seconds(30)) else { return [] }
         let statements = offered.compactMap { try? ManagerStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
@@ -110,7 +110,7 @@ extension Neighbours {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)
         let step = life.begin.duration(until: life.end) / 20
-        let duration = max(min(step, TestDurations.takeoverSilence / 20), .milliseconds(250))
+        let duration = max(min(step, TestOverridableDurations.takeoverSilence / 20), .milliseconds(250))
         learning.timer?.cancel()
         learning.timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: duration.nanoseconds))

@@ -47,7 +47,7 @@ struct HostReachability {
 }
 
 extension Neighbours {
-    func handleProbeResult(by neighbour: TopicTable.Neighbour, isReached: Bool, seenAt: Endpoint?) {
+    func handleProbeResult(from neighbour: TopicTable.Neighbour, isReached: Bool, seenAt: Endpoint?) {
         let before = reach.isReachable
         reach.recordProbe(by: neighbour, isReached: isReached)
         if let seenAt, let link = links[neighbour] {
@@ -60,11 +60,11 @@ extension Neighbours {
         // Probe again later after a failure, because a firewall or router may have been reconfigured.
         guard !isReached else { return }
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(60)) {
-            if let link = self.links[neighbour] { self.askForProbe(link) }
+            if let link = self.links[neighbour] { self.requestReachabilityProbe(link) }
         }
     }
 
-    func addReachability(in status: inout NodeStatus) {
+    func fillReachabilityStatus(in status: inout NodeStatus) {
         status.isReachable = reach.isReachable
         status.relays = reach.relays
         status.relayed = UInt64(relays.count)
@@ -75,7 +75,7 @@ extension Neighbours {
 
     /// Returns the endpoint at which a neighbour accepts connections. For an outbound link, this is the dialled endpoint. For an
     /// inbound link, it is the neighbour's announced endpoint with the link's source address, if any.
-    func endpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
+    func listeningEndpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
         if link.seed != nil { return link.endpoint }
         let host = delegate.hosts.first { $0.name == link.hostName }
@@ -118,16 +118,17 @@ extension Neighbours {
     func fetchRelayedConnection(
         _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour
     ) {
-        guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
+        guard let endpoint = listeningEndpoint(of: neighbour), let domain, let discoveryKey else { return }
         relays.fetchConnection(
-            callee, at: endpoint, by: number.firstHandshakeMessage(of: domain, discoveryKey))
+            for: callee, fromRelay: endpoint,
+            firstFlight: number.firstHandshakeMessage(of: domain, discoveryKey))
     }
 
     /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and those through which they dial.
     /// Public addresses are preferred, because hosts outside this private network can't reach the others.
     func chooseRelays() {
         var endpoints: [Endpoint] = []
-        let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }
+        let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { listeningEndpoint(of: $0) }
         for endpoint in willing.filter({ !$0.address.isInternal }) + willing
         where !endpoints.contains(endpoint) {
             endpoints.append(endpoint)
@@ -135,7 +136,7 @@ extension Neighbours {
         let isCalled = reach.isReachable == true && unlinkedHosts.isEmpty
         reach.relays = isCalled ? [] : Array(endpoints.prefix(Limits.relaysMaximum))
         reach.detours = Array(endpoints.prefix(Limits.detoursMaximum))
-        delegate.handleNeighbour(
+        delegate.handleNeighbourEvent(
             .relays(reach.relays, detours: reach.detours, isOpen: reach.isReachable == true))
     }
 

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Nothing happens until the issuer has given this node its host certificate. The node then listens, and dials the
-//   peers that the core's `Neighbourhood` chooses, at the times that it chooses.
+//   peers that the core's `NeighbourDialPlanner` chooses, at the times that it chooses.
 //
 //   Configuration changes apply live: listeners and seed connections that are no longer listed are closed, and new
 //   ones opened. Connections that were accepted on a closed listener stay open.
@@ -30,7 +30,7 @@ import Workloads
 protocol NeighboursDelegate: AnyObject {
     /// Called when the domain's trust bundle is available on disk or may have changed. The first call precedes all other callbacks.
     func reloadTrustBundle()
-    func handleNeighbour(_ input: TopicTable.Input)
+    func handleNeighbourEvent(_ input: TopicTable.Input)
     var bundle: TrustBundle? { get }
     /// The key IDs that the current policy revokes.
     var revokedKeyIDs: Set<[UInt8]> { get }
@@ -39,9 +39,9 @@ protocol NeighboursDelegate: AnyObject {
     /// The callees on hosts that this node reaches only through its neighbours.
     var indirectCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
-    func isRemoved(_ link: NeighbourLink) -> Bool
-    /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalMessages`.
-    func removalMessages(after message: NodeMessage?) -> [NodeMessage]
+    func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool
+    /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalNoticeMessages`.
+    func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage]
     /// Whether the current policy makes all hosts of the domain search for each other on the internet.
     var isSearchedOnInternet: Bool { get }
 }
@@ -51,7 +51,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     let eventLoop: any EventLoop
     let logger: Logger
     unowned let delegate: any NeighboursDelegate
-    private(set) var credential: HostCredential!
+    private(set) var credential: HostCredentialRenewer!
     private(set) var links: [TopicTable.Neighbour: NeighbourLink] = [:]
     private(set) var established: Set<TopicTable.Neighbour> = []
     var guests: Set<TopicTable.Neighbour> = []
@@ -62,14 +62,14 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private(set) var guestTokens: GuestTokenService!
     /// The certificate of this node's issuer if the node runs in a guest, and otherwise nil.
     var guestIssuer: Certificate?
-    private(set) var presence: HostPresence!
-    private(set) var calls: CallDispatcher!
+    private(set) var presence: HostAnnouncer!
+    private(set) var calls: InboundConnectionDispatcher!
     private(set) var relays: RelayServer!
     var reach = HostReachability()
     let issuerSocket: String
     let tableNodesFile: String
     /// The pending requests to the issuer.
-    var asked: [Int: IssuerQuery] = [:]
+    var asked: [Int: IssuerAdminCall] = [:]
     var questions = 0
     var learning = StatementImportState()
     /// The socket for this host's announcements on the local network.
@@ -78,9 +78,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var discoveryProblem = ""
     var lanAnnouncements = TokenBucket(
         burst: Limits.lanAnnouncementsBurst, perSecond: Limits.lanAnnouncementsPerSecond)
-    var neighbourhood = Neighbourhood(chance: .random(in: .min ... .max))
+    var neighbourhood = NeighbourDialPlanner(chance: .random(in: .min ... .max))
     /// The search for other hosts on the internet, or nil if it is disabled.
-    var internet: InternetSearch?
+    var internet: DHTHostDiscovery?
     private var timer: Scheduled<Void>?
     private var handshakes: PendingHandshakeLimiter<TopicTable.Neighbour> = {
         var capacity = HandshakeLimits()
@@ -103,10 +103,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         issuerSocket = paths.issuerSocket
         tableNodesFile = paths.dhtNodesFile
         joins = JoinServer(paths, logger: logger, on: eventLoop)
-        presence = HostPresence(
+        presence = HostAnnouncer(
             on: eventLoop,
             tell: { [unowned self] input in
-                self.delegate.handleNeighbour(input)
+                self.delegate.handleNeighbourEvent(input)
                 switch input {
                 case .announceHost(let bytes, let chain):
                     lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
@@ -120,19 +120,20 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 updateKnownHosts(self.delegate.hosts)
                 perform(
                     neighbourhood.updateOwnAddresses(
-                        at: addresses, called: presence.endpoints, at: MonotonicTime.current()))
+                        addresses, endpoints: presence.endpoints, at: MonotonicTime.current()))
             },
             operatingKeyIDs: { [unowned self] in
                 let issuer = credential.current?.chain.first?.signingKey.keyID
-                return OperatingKeys(paths: paths).keyIDs(on: issuer, at: Now.current().wall)
+                return OperatorKeyStore(paths: paths).certifiedKeyIDs(
+                    issuerKeyID: issuer, at: Now.current().wall)
             })
         guestTokens = GuestTokenService(self, paths)
-        calls = CallDispatcher(on: eventLoop) { [unowned self] in updateListenerKeys() }
+        calls = InboundConnectionDispatcher(on: eventLoop) { [unowned self] in updateListenerKeys() }
         relays = RelayServer(
             logger: logger, on: eventLoop, changed: { [unowned self] in updateListenerKeys() },
             tell: { [unowned self] in send(.reach($0), to: $1) })
         relays.setRelayingMode(configuration.relaying)
-        credential = HostCredential(paths, logger: logger, on: eventLoop) { [unowned self] in
+        credential = HostCredentialRenewer(paths, logger: logger, on: eventLoop) { [unowned self] in
             startNetworking()
             updateListenerKeys()
             presence.setCredential($0)
@@ -155,7 +156,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private func startNetworking() {
         guard !hasBegun else { return }
         hasBegun = true
-        if isGuest { neighbourhood = Neighbourhood(guest: credential.current?.chain.first?.hostName ?? "") }
+        if isGuest {
+            neighbourhood = NeighbourDialPlanner(guest: credential.current?.chain.first?.hostName ?? "")
+        }
         delegate.reloadTrustBundle()
         applyNetworkConfiguration()
     }
@@ -176,19 +179,19 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     private func applyNetworkConfiguration() {
-        for endpoint in configuration.listen { listen(endpoint) }
+        for endpoint in configuration.listen { startListener(at: endpoint) }
         monitorAddresses()
         _ = openDiscoverySocket()
         perform(neighbourhood.applyConfiguration(configuration, at: MonotonicTime.current()))
-        updateInternetSearch()
+        updateInternetDiscovery()
     }
 
     private func monitorAddresses() {
-        let advertised = configuration.advertise.compactMap { Neighbours.endpoint($0) }
+        let advertised = configuration.advertise.compactMap { Neighbours.parseEndpoint($0) }
         presence.monitorAddresses({ [unowned self] in listeners.values.map(\.endpoint) }, advertised)
     }
 
-    func perform(_ effects: [Neighbourhood.Effect]) {
+    func perform(_ effects: [NeighbourDialPlanner.Effect]) {
         for effect in effects {
             switch effect {
             case .dial(let seed): dial(seed)
@@ -199,7 +202,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             case .tell(let seed, let problem):
                 // Log failures of addresses from the DHT at debug level, because anyone can publish one there.
                 let isFound =
-                    internet?.hasFound(seed) == true && !configuration.seeds.contains(seed)
+                    internet?.isDiscoveredAddress(seed) == true && !configuration.seeds.contains(seed)
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
             }
         }
@@ -218,9 +221,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private func reportDisconnection(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String)
     {
         perform(
-            neighbourhood.connectionEnded(
-                neighbour, from: seed, because: reason, at: MonotonicTime.current(),
-                chance: .random(in: 0...255)))
+            neighbourhood.handleConnectionEnded(
+                neighbour, dialledAddress: seed, because: reason, at: MonotonicTime.current(),
+                jitter: .random(in: 0...255)))
         if let seed { internet?.recordDisconnection(seed) }
     }
 
@@ -241,9 +244,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     // MARK: Connections
 
-    private func listen(_ text: String) {
+    private func startListener(at text: String) {
         guard configuration.listen.contains(text), listeners[text] == nil else { return }
-        guard let endpoint = Neighbours.endpoint(text) else {
+        guard let endpoint = Neighbours.parseEndpoint(text) else {
             return logger.error("listen: \(text) is not a valid address:port")
         }
         do throws(SystemError) {
@@ -257,7 +260,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             if listenProblems.updateValue("\(error)", forKey: text) != "\(error)" {
                 logger.error("\(error); retrying")
             }
-            eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.listen(text) }
+            eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.startListener(at: text) }
         }
     }
 
@@ -274,13 +277,13 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             keys.addTagKeys([key], for: .xx, of: own.bundle.id)
             keys.addTagKeys([key], for: .called, of: own.bundle.id)
         }
-        joins.add(to: &keys)
+        joins.addTagKeys(to: &keys)
         for (place, secret) in guestTokens.sessionSecrets {
             keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
         }
         if let own = credential.current {
-            calls.add(to: &keys, of: own.bundle.id)
-            relays.add(to: &keys, of: own.bundle.id)
+            calls.addTagKeys(to: &keys, of: own.bundle.id)
+            relays.addTagKeys(to: &keys, of: own.bundle.id)
         }
         return keys
     }
@@ -301,21 +304,21 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     func accept(_ socket: Int32, _ flight: FirstFlight) {
         switch flight.preamble.pattern {
         case .invitation: joins.serveConnection(socket, flight, guests: guestTokens)
-        case .xk: if !calls.handOver(socket, flight) { relays.relay(socket, flight) }
+        case .xk: if !calls.passToMatchingSidecar(socket, flight) { relays.relay(socket, flight) }
         case .called:
             let number = CallbackID(flight)
-            if !relays.spliceWaitingConnection(socket, number) { calls.handOver(socket, number) }
-        case .xx: acceptNode(socket)
+            if !relays.spliceWaitingConnection(socket, number) { calls.passToWaitingSidecar(socket, number) }
+        case .xx: acceptNodeConnection(socket)
         }
     }
 
-    private func acceptNode(_ socket: Int32) {
+    private func acceptNodeConnection(_ socket: Int32) {
         guard let own = credential.current, established.count < Limits.neighboursMaximum else {
             return Socket.abort(socket)
         }
         let session = NodeSession(
-            accepting: own, makeEphemeral: HostCredential.makeEphemeralKey, at: Now.current())
-        let link = add(session, seed: nil)
+            accepting: own, makeEphemeral: HostCredentialRenewer.makeEphemeralKey, at: Now.current())
+        let link = addLink(session, seed: nil)
         if let old = handshakes.addHandshakingConnection(link.neighbour) {
             links[old]?.close("too many pending handshakes")
         }
@@ -345,7 +348,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         throws(FileError)
     {
         try joins.addInvitation(secret, for: duration, at: Now.current())
-        if duration == nil { guestTokens.share(secret, addresses: addresses) }
+        if duration == nil { guestTokens.signAndShareToken(secret, addresses: addresses) }
         updateListenerKeys()
     }
 
@@ -362,19 +365,20 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let session = try NodeSession(
-                        dialling: own, makeEphemeral: HostCredential.makeEphemeralKey, at: Now.current())
-                    try channel.pipeline.syncOperations.addHandler(bound.value.add(session, seed: seed))
+                        dialling: own, makeEphemeral: HostCredentialRenewer.makeEphemeralKey,
+                        at: Now.current())
+                    try channel.pipeline.syncOperations.addHandler(bound.value.addLink(session, seed: seed))
                 }
             }
             .connect(host: host, port: port)
             .assumeIsolated()
             .whenFailure { error in
-                self.forgetUnconnected(seed)
+                self.removeUnconnectedLinks(seed)
                 self.reportDisconnection(nil, from: seed, "\(error)")
             }
     }
 
-    private func add(_ session: NodeSession, seed: String?) -> NeighbourLink {
+    private func addLink(_ session: NodeSession, seed: String?) -> NeighbourLink {
         lastNumber += 1
         let neighbour = TopicTable.Neighbour(number: lastNumber)
         let link = NeighbourLink(neighbour, seed: seed, session: session, delegate: self)
@@ -383,7 +387,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     /// Removes the links to `seed` whose channel never became active. Dialling creates a link for each address that it tries.
-    private func forgetUnconnected(_ seed: String) {
+    private func removeUnconnectedLinks(_ seed: String) {
         for link in links.values where link.seed == seed && !link.isConnected {
             links[link.neighbour] = nil
         }
@@ -393,43 +397,43 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func linkEstablished(_ link: NeighbourLink) {
         // A host that was removed from the domain keeps its handshake slot, so that the handshake limit also bounds its connections.
-        guard !delegate.isRemoved(link) else { return sendRemovalNotice(to: link) }
+        guard !delegate.isPeerRemovedFromDomain(link) else { return sendRemovalNotice(to: link) }
         handshakes.remove(link.neighbour)
-        guard !isOutdated(link.session.ownIssuer) else {
+        guard !isGuestIssuerOutdated(link.session.ownIssuer) else {
             return link.close("this guest has a new certificate")
         }
         if let issuer = link.session.peerIssuer, issuer.isGuest {
-            return guestConnected(link, issuer: issuer)
+            return handleGuestConnected(link, issuer: issuer)
         }
         if let seed = link.seed, !neighbourhood.isDialTarget(seed) { return link.close(Self.unwanted) }
         guard established.count < Limits.neighboursMaximum else {
             return link.close("too many neighbours (limit \(Limits.neighboursMaximum))")
         }
-        if let host = link.hostName, neighbourhood.avoids(host, at: MonotonicTime.current()) {
+        if let host = link.hostName, neighbourhood.isHostExcluded(host, at: MonotonicTime.current()) {
             return link.close("the neighbour was recently replaced for misbehaving")
         }
         established.insert(link.neighbour)
-        if let seed = link.seed { forgetUnconnected(seed) }
+        if let seed = link.seed { removeUnconnectedLinks(seed) }
         logger.info("neighbour \(link.name) is connected")
         if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
-        renewCertificates(at: link.neighbour)
+        renewCertificates(via: link.neighbour)
         perform(
-            neighbourhood.connectionEstablished(
-                link.neighbour, link.hostName, at: link.seed, from: link.localAddress,
+            neighbourhood.handleConnectionEstablished(
+                link.neighbour, link.hostName, dialledAddress: link.seed, localAddress: link.localAddress,
                 at: MonotonicTime.current()))
         if let seed = link.seed { internet?.recordConnection(seed) }
-        delegate.handleNeighbour(.neighbourCame(link.neighbour, host: link.hostName))
+        delegate.handleNeighbourEvent(.neighbourCame(link.neighbour, host: link.hostName))
         // An inbound connection already proves that the neighbour can reach this host.
         if link.seed == nil { reach.recordProbe(by: link.neighbour, isReached: true) }
         reportLinkState(link, isLinked: true)
         guestTokens.handleNeighbourConnected(link.neighbour)
-        askForProbe(link)
+        requestReachabilityProbe(link)
         askToRelay(link)
     }
 
     private func reportLinkState(_ link: NeighbourLink, isLinked: Bool) {
         guard let name = link.hostName, let peer = link.session.peer else { return }
-        delegate.handleNeighbour(.hostIsLinked(name, issuerKeyID: peer.issuerKeyID, isLinked))
+        delegate.handleNeighbourEvent(.hostIsLinked(name, issuerKeyID: peer.issuerKeyID, isLinked))
     }
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
@@ -438,24 +442,26 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             return handleManagerStatement(statement: statement, from: link)
         }
         guard !link.isShownRemoval else {
-            return delegate.removalMessages(after: message).forEach(link.send)
+            return delegate.removalNoticeMessages(after: message).forEach(link.send)
         }
-        if established.contains(link.neighbour) { shareGuestTokens(after: message, from: link.neighbour) }
-        delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
+        if established.contains(link.neighbour) {
+            updateGuestTokenExchange(after: message, from: link.neighbour)
+        }
+        delegate.handleNeighbourEvent(.neighbourSaid(link.neighbour, message))
     }
 
     func receivedClock(_ time: WallTime, of host: Certificate) {
         guard case .host(let name)? = host.subject else { return }
-        delegate.handleNeighbour(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
+        delegate.handleNeighbourEvent(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
     }
 
     func linkClosed(_ link: NeighbourLink, reason: String) {
         links[link.neighbour] = nil
         handshakes.remove(link.neighbour)
-        if guests.remove(link.neighbour) != nil { return guestDisconnected(link, reason: reason) }
+        if guests.remove(link.neighbour) != nil { return handleGuestDisconnected(link, reason: reason) }
         if established.remove(link.neighbour) != nil {
             logger.info("neighbour \(link.name) is disconnected: \(reason)")
-            delegate.handleNeighbour(.neighbourLeft(link.neighbour))
+            delegate.handleNeighbourEvent(.neighbourLeft(link.neighbour))
             relays.removeNeighbour(link.neighbour)
             reach.removeNeighbour(link.neighbour)
             guestTokens.handleNeighbourLeft(link.neighbour)
@@ -464,7 +470,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         } else if link.seed == nil {
             refusals.log("refused a connection from \(link.name): \(reason)", logger)
         }
-        importStatements(fromClosed: link)
+        importManagerStatements(fromClosed: link)
         reportDisconnection(link.neighbour, from: link.seed, reason)
     }
 
@@ -473,7 +479,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(
         low: Limits.neighbourQueueBytesMaximum / 2, high: Limits.neighbourQueueBytesMaximum)
 
-    private static func endpoint(_ text: String) -> Endpoint? {
+    private static func parseEndpoint(_ text: String) -> Endpoint? {
         guard let (host, port) = splitHostAndPort(text) else { return nil }
         return (try? SocketAddress(ipAddress: host, port: port)).flatMap { Endpoint($0) }
     }

@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 enum NodeConfigurationFile {
-    enum Outcome: Sendable {
+    enum LoadResult: Sendable {
         /// There is no config file, and the node isn't in a guest.
         case absent
         case read(NodeConfiguration)
@@ -18,8 +18,8 @@ enum NodeConfigurationFile {
         case invalid(String)
     }
 
-    static func load(_ paths: MeshPaths) -> Outcome {
-        let outcome: Outcome = compile(paths.nodeConfigurationFile)
+    static func load(_ paths: MeshPaths) -> LoadResult {
+        let outcome: LoadResult = compile(paths.nodeConfigurationFile)
         guard
             var guest = FileBytes.read(paths.guestNodeFile).flatMap({ try? NodeConfiguration(canonical: $0) })
         else { return outcome }
@@ -34,12 +34,12 @@ enum NodeConfigurationFile {
         return .read(guest)
     }
 
-    private static func compile(_ file: String) -> Outcome {
+    private static func compile(_ file: String) -> LoadResult {
         guard access(file, F_OK) == 0 else { return .absent }
         guard let mesh = meshExecutablePath() else {
             return .invalid("\(file): mesh was not found next to mesh-node")
         }
-        guard let child = run([mesh, "config", "compile-node", file]) else {
+        guard let child = runCommand([mesh, "config", "compile-node", file]) else {
             return .invalid("\(file): cannot start \(mesh): \(String(cString: strerror(errno)))")
         }
         guard child.status == 0 else {
@@ -66,7 +66,7 @@ enum NodeConfigurationFile {
         return access(String(path), X_OK) == 0 ? String(path) : nil
     }
 
-    private struct Child {
+    private struct CommandResult {
         var status: Int32
         var output: [UInt8]
         var error: [UInt8]
@@ -74,7 +74,7 @@ enum NodeConfigurationFile {
 
     /// Runs a command and returns its status and output, or nil if it can't be started. Standard error is read after standard
     /// output, which is safe because the child's errors are far smaller than a pipe's buffer.
-    private static func run(_ words: [String]) -> Child? {
+    private static func runCommand(_ words: [String]) -> CommandResult? {
         var (output, error): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
         guard pipe(&output) == 0 else { return nil }
         guard pipe(&error) == 0 else {
@@ -90,9 +90,9 @@ enum NodeConfigurationFile {
             errno = code
             return nil
         }
-        let written = drain(output[0])
-        let said = drain(error[0])
-        return Child(status: ChildProcess.wait(for: processID), output: written, error: said)
+        let written = readToEnd(output[0])
+        let said = readToEnd(error[0])
+        return CommandResult(status: ChildProcess.wait(for: processID), output: written, error: said)
     }
 
     private static func spawn(_ words: [String], output: Int32, error: Int32) -> pid_t? {
@@ -105,7 +105,7 @@ enum NodeConfigurationFile {
     }
 
     /// Reads a descriptor until end of file, and returns about the first 64 KiB.
-    private static func drain(_ descriptor: Int32) -> [UInt8] {
+    private static func readToEnd(_ descriptor: Int32) -> [UInt8] {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4096)
         while true {

@@ -44,7 +44,7 @@ final class NodeListener {
                 }
             },
             refuse: { socket in
-                guard let description = refusals.describe(socket) else { return }
+                guard let description = refusals.throttledRefusalMessage(for: socket) else { return }
                 loop.execute { owner.value?.delegate?.logRefusal(description) }
             })
         owner.value = self
@@ -78,7 +78,7 @@ private final class RefusalMessageThrottle: @unchecked Sendable {
 
     /// Returns the log message for a refused connection. Returns nil if the peer has sent nothing, or if a message was returned
     /// within the last second.
-    func describe(_ socket: Int32) -> String? {
+    func throttledRefusalMessage(for socket: Int32) -> String? {
         var byte: UInt8 = 0
         guard recv(socket, &byte, 1, Int32(MSG_PEEK)) > 0 else { return nil }
         let now = MonotonicTime.current()

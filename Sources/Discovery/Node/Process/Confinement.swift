@@ -23,16 +23,16 @@ extension Confinement {
     /// The node's capabilities. They include the issuer's, because a child can't have more than its parent.
     private static let nodeCapabilities = issuerCapabilities | 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
-    package static func enterAsNode() -> [SystemError] {
+    package static func confineNodeProcess() -> [SystemError] {
         confineProcess(keepingCapabilities: nodeCapabilities, allowing: nodeCalls)
     }
-    package static func enterAsIssuer() -> [SystemError] {
+    package static func confineIssuerProcess() -> [SystemError] {
         confineProcess(keepingCapabilities: issuerCapabilities, allowing: issuerCalls)
     }
 }
 
 extension SystemCalls {
-    /// The system calls for waiting for process exits (`ProcessWatch`).
+    /// The system calls for waiting for process exits (`ProcessExitWatcher`).
     fileprivate static let processes: [SystemCall] = [
         SystemCall("pidfd_open", SYS_pidfd_open, because: "waiting for a launcher or sidecar to exit"),
         SystemCall("signalfd4", SYS_signalfd4, because: "reading signals"),
@@ -41,7 +41,7 @@ extension SystemCalls {
             because: "an event loop shuts down on a libdispatch thread, which sets its priority"),
     ]
 
-    /// The system calls for relaying connections between other hosts (`Splicer`).
+    /// The system calls for relaying connections between other hosts (`SocketSplicer`).
     fileprivate static let relaying: [SystemCall] = [
         SystemCall("splice", SYS_splice, because: "relaying connections without reading their data")
     ]

@@ -15,10 +15,10 @@ struct IssuerProcess {
 
     private let listener: Int32
     private let logPipe: Int32
-    private(set) var token: ProcessWatch.Token?
+    private(set) var token: ProcessExitWatcher.Token?
     private var processID: pid_t = 0
     /// The token of the watch that waits for a client on the listening socket while no issuer is running.
-    private(set) var clientToken: ProcessWatch.Token?
+    private(set) var clientToken: ProcessExitWatcher.Token?
 
     /// Creates the handle without starting the process.
     ///
@@ -30,9 +30,10 @@ struct IssuerProcess {
         self.logPipe = logPipe
     }
 
-    mutating func start(_ watch: ProcessWatch) throws(FileError) {
+    mutating func start(_ watch: ProcessExitWatcher) throws(FileError) {
         do {
-            processID = try NodeSubprocess.start("issuer", handing: [listener], log: logPipe)
+            processID = try NodeSubprocess.start(
+                "issuer", passingDescriptors: [listener], standardError: logPipe)
         } catch {
             throw FileError("/proc/self/exe", call: error.stage, error.code)
         }
@@ -47,7 +48,7 @@ struct IssuerProcess {
     static func exitedBecauseIdle(waitStatus: Int32) -> Bool { waitStatus == idleExitCode << 8 }
 
     /// Watches the listener for the next client while no issuer is running. Returns false if the watch couldn't be set up.
-    mutating func watchForClient(_ watch: ProcessWatch) -> Bool {
+    mutating func watchListenerForClient(_ watch: ProcessExitWatcher) -> Bool {
         // A listener can be watched like a pidfd, because both become readable. Pass a duplicate, because the watch closes its
         // descriptor.
         clientToken = watch.watch(pidfd: fcntl(listener, F_DUPFD_CLOEXEC, 0))

@@ -15,7 +15,7 @@ enum NodeSubprocess {
     ///   - descriptors: the descriptors to pass to the child.
     ///   - log: the descriptor to use as the child's standard error.
     static func start(
-        _ name: String, handing descriptors: [Int32], log: Int32? = nil
+        _ name: String, passingDescriptors descriptors: [Int32], standardError log: Int32? = nil
     ) throws(SystemError) -> pid_t {
         var start = ChildProcess(
             ["mesh-node", name], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
@@ -38,7 +38,7 @@ enum NodeSubprocess {
     /// open unless they are close-on-exec.
     ///
     /// - Parameter count: the maximum number of descriptors passed to the child.
-    static func closeDescriptorsBeyond(_ count: Int32) throws(SystemError) {
+    static func closeInheritedDescriptors(keeping count: Int32) throws(SystemError) {
         guard mesh_close_range(UInt32(firstDescriptor + count), .max) == 0 else {
             throw SystemError("close inherited file descriptors")
         }

@@ -37,7 +37,7 @@ final class RelayServer {
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
     private var waiting: [CallbackID: WaitingConnection] = [:]
-    private var splicer: Splicer?
+    private var splicer: SocketSplicer?
     private var relaying = NodeConfiguration.RelayMode.unlimited
     private let capacity: Int
     private let eventLoop: any EventLoop
@@ -68,7 +68,11 @@ final class RelayServer {
     func setRelayingMode(_ relaying: NodeConfiguration.RelayMode) {
         let was = self.relaying
         self.relaying = relaying
-        if case .limited(let rate) = relaying { splicer?.limit(to: rate) } else { splicer?.limit(to: nil) }
+        if case .limited(let rate) = relaying {
+            splicer?.setRateLimit(rate)
+        } else {
+            splicer?.setRateLimit(nil)
+        }
         guard (was == .off) != (relaying == .off) else { return }
         // Notify the neighbours that relaying was turned on or off. Connections that are already relayed continue.
         for neighbour in callees.keys { tell(.relays(relaying != .off), neighbour) }
@@ -77,7 +81,8 @@ final class RelayServer {
 
     /// Registers a neighbour's sidecars as reachable through this relay. If `isAll` is true, `new` replaces that neighbour's
     /// earlier list.
-    func registerCallees(_ new: [RelayedCallee], isAll: Bool, of neighbour: TopicTable.Neighbour) {
+    func registerCallees(_ new: [RelayedCallee], replacingAll isAll: Bool, of neighbour: TopicTable.Neighbour)
+    {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
         callees[neighbour] = (known + new).suffix(Limits.relayedCalleesMaximum)
@@ -96,7 +101,7 @@ final class RelayServer {
         changed()
     }
 
-    func add(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
+    func addTagKeys(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
         guard relaying != .off else { return }
         for callee in callees.values.joined() + further {
             keys.addTagKeys([callee.tagKey], for: .xk, of: domain, topic: callee.topic)
@@ -116,18 +121,19 @@ final class RelayServer {
         guard relaying != .off else { return Socket.abort(socket) }
         for (neighbour, callees) in callees {
             if let callee = callee(among: callees) {
-                return holdConnection(socket, for: callee, tell: [neighbour])
+                return holdConnection(socket, for: callee, notifying: [neighbour])
             }
         }
         guard let callee = callee(among: further) else { return Socket.abort(socket) }
-        holdConnection(socket, for: callee, tell: Array(callees.keys))
+        holdConnection(socket, for: callee, notifying: Array(callees.keys))
     }
 
     /// Holds a connection until its callee, or a second relay, connects to fetch it.
     private func holdConnection(
-        _ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]
+        _ socket: Int32, for callee: InstanceID, notifying neighbours: [TopicTable.Neighbour]
     ) {
-        guard waiting.count + count < capacity, let number = CallbackID(HostCredential.randomBytes(16)) else {
+        guard waiting.count + count < capacity, let number = CallbackID(HostCredentialRenewer.randomBytes(16))
+        else {
             logger.notice("relay is full: \(capacity) connections")
             return Socket.abort(socket)
         }
@@ -143,17 +149,17 @@ final class RelayServer {
     /// Fetches a connection that waits at the relay `endpoint` for a callee on a neighbouring host, and relays it further.
     ///
     /// - Parameter flight: the first message to send, which identifies the waiting connection to that relay.
-    func fetchConnection(_ callee: InstanceID, at endpoint: Endpoint, by flight: [UInt8]) {
+    func fetchConnection(for callee: InstanceID, fromRelay endpoint: Endpoint, firstFlight flight: [UInt8]) {
         let neighbour = callees.first { $0.value.contains { $0.instance == callee } }?.key
         guard relaying != .off, fetching < Limits.fetchedCallsMaximum, let neighbour else { return }
         let loop = eventLoop
         let desk = NIOLoopBound(self, eventLoop: eventLoop)
         do throws(SystemError) {
             try startThread(named: "mesh-fetch") {
-                let socket = RelayServer.connect(to: endpoint, saying: flight)
+                let socket = RelayServer.connect(to: endpoint, sending: flight)
                 loop.execute {
                     desk.value.fetching -= 1
-                    if let socket { desk.value.holdConnection(socket, for: callee, tell: [neighbour]) }
+                    if let socket { desk.value.holdConnection(socket, for: callee, notifying: [neighbour]) }
                 }
             }
             fetching += 1
@@ -161,7 +167,7 @@ final class RelayServer {
     }
 
     /// Connects to `endpoint` and sends `flight`, blocking the calling thread. Returns nil on failure or timeout.
-    private static func connect(to endpoint: Endpoint, saying flight: [UInt8]) -> Int32? {
+    private static func connect(to endpoint: Endpoint, sending flight: [UInt8]) -> Int32? {
         guard let socket = Socket.connected(to: endpoint, isBlocking: false) else { return nil }
         // The send doesn't need a retry, because a new connection's buffer always has room.
         guard
@@ -183,13 +189,13 @@ final class RelayServer {
         call.until.cancel()
         do throws(SystemError) {
             if splicer == nil {
-                splicer = try Splicer()
+                splicer = try SocketSplicer()
                 setRelayingMode(relaying)
             }
             guard Socket.consumeCallbackPreamble(from: socket) else {
                 throw SystemError("recv", code: EPROTO)
             }
-            splicer?.join(call.socket, socket)
+            splicer?.startForwarding(between: call.socket, and: socket)
         } catch {
             logger.error("cannot relay a connection: \(error)")
             Socket.abort(call.socket)

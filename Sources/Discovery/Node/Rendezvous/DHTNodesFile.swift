@@ -15,13 +15,13 @@ struct DHTNodesFile {
 
     /// Returns the saved DHT nodes. Returns none if the file can't be read, or if it was saved for other bootstrap names, which
     /// may lead to a different DHT.
-    func read(of bootstrap: [String]) -> [DHTEndpoint] {
+    func read(forBootstrapNames bootstrap: [String]) -> [DHTEndpoint] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
                 let (schema, fields) = try? CBORFields.decodeMessage(bytes), schema == Self.schema,
                 fields[0] == .texts(bootstrap)
             else { return [] }
-            return [DHTEndpoint](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []
+            return [DHTEndpoint](fields[1], atMost: DHTLimits.entriesMaximum) ?? []
         } catch {
             logger.notice("\(error); using the default DHT bootstrap nodes")
             return []
@@ -29,7 +29,7 @@ struct DHTNodesFile {
     }
 
     /// Saves the DHT nodes without syncing, because losing the file only delays the next search briefly.
-    func save(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
+    func save(_ endpoints: [DHTEndpoint], forBootstrapNames bootstrap: [String]) {
         let bytes = CBOR.array([
             .unsigned(Self.schema), .texts(bootstrap), endpoints.item,
         ]).encoded()

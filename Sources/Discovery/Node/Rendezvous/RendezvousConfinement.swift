@@ -37,7 +37,7 @@ extension Confinement {
         private static let oldWaiting: [SystemCall] = []
     #endif
 
-    package static func enterAsRendezvous() -> [SystemError] {
+    package static func confineDHTProcess() -> [SystemError] {
         confineProcess(keepingCapabilities: 0, allowing: rendezvousCalls)
     }
 }

@@ -11,25 +11,25 @@ enum RendezvousProgram {
     /// Serves the node's control channel, inherited as descriptor 3, until it closes. The next descriptors are bound UDP sockets,
     /// one per address family.
     static func run() -> Int32 {
-        guard socketDomainAndType(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)]
+        guard socketDomainAndType(of: DHTProcessHandle.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)]
         else {
             NodeProgram.printError("this process is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
         var sockets: [(descriptor: Int32, isIPv4: Bool)] = []
-        for descriptor in [RendezvousProcess.channel + 1, RendezvousProcess.channel + 2] {
+        for descriptor in [DHTProcessHandle.channel + 1, DHTProcessHandle.channel + 2] {
             let kind = socketDomainAndType(of: descriptor)
             guard kind[1] == Int32(SOCK_DGRAM.rawValue) else { continue }
             if kind[0] == AF_INET || kind[0] == AF_INET6 { sockets.append((descriptor, kind[0] == AF_INET)) }
         }
-        do { try NodeSubprocess.closeDescriptorsBeyond(3) } catch {
+        do { try NodeSubprocess.closeInheritedDescriptors(keeping: 3) } catch {
             NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
         // Initialize these before the system call filter is installed, because the runtime loads what it needs on first use.
         var numbers = SystemRandomNumberGenerator()
-        var loop = RendezvousLoop(sockets, using: &numbers)
-        for failure in Confinement.enterAsRendezvous() {
+        var loop = DHTEventLoop(sockets, using: &numbers)
+        for failure in Confinement.confineDHTProcess() {
             NodeProgram.printError("internet discovery is not fully confined: cannot \(failure)")
         }
         close(STDERR_FILENO)

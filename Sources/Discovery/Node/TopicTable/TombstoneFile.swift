@@ -24,7 +24,7 @@ struct TombstoneFile {
     /// Appends a record, or rewrites the file if it has grown too large or isn't open.
     ///
     /// - Parameter all: returns all current records, including this one, for a rewrite.
-    mutating func append(_ record: [UInt8], all: () -> [UInt8]) throws(FileError) {
+    mutating func append(_ record: [UInt8], allRecords all: () -> [UInt8]) throws(FileError) {
         guard descriptor >= 0, byteCount < byteCountMaximum else { return try rewrite(all()) }
         let count = record.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         // Rewrite the file after a partial write, because an incomplete record would corrupt the next one.

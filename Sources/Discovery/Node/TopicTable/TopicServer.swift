@@ -14,28 +14,28 @@ import Transport
 import Workloads
 
 final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
-    private enum Watched {
+    private enum WatchedProcess {
         case client(TopicTable.Client, process: Int32)
         case launcher(InstanceID)
     }
 
     private let directory: RuntimeDirectory
     private let sockets: NodeSockets
-    private let watch: ProcessWatch
+    private let watch: ProcessExitWatcher
     private let eventLoop: any EventLoop
     private let logger: Logger
     private var table = TopicTable(ownUserID: geteuid())
     private var socket: ServerSocket?
     private var connections: [TopicTable.Client: ServerConnection] = [:]
-    private var watched: [ProcessWatch.Token: Watched] = [:]
+    private var watched: [ProcessExitWatcher.Token: WatchedProcess] = [:]
     private var watchedClients: Set<TopicTable.Client> = []
-    private var directories: InstanceDirectories
+    private var directories: InstanceDirectoryTracker
     private var memory: TombstoneFile
     private var neighbours: Neighbours?
     private var configurationProblem = ""
     private var askingForReload: [TopicTable.Client] = []
     private var waitingForReload: [TopicTable.Client] = []
-    private var trustStamp: [DomainFiles.FileVersion] = []
+    private var trustStamp: [TrustDomainStorage.FileVersion] = []
     private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
     private var policyRetry: Scheduled<Void>?
@@ -44,7 +44,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var idleTimer: Scheduled<Void>?
 
     private init(
-        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
+        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessExitWatcher, logger: Logger,
         eventLoop: any EventLoop
     ) {
         self.directory = directory
@@ -52,20 +52,20 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         self.watch = watch
         self.logger = logger
         self.eventLoop = eventLoop
-        directories = InstanceDirectories(paths: directory.paths)
+        directories = InstanceDirectoryTracker(paths: directory.paths)
         memory = TombstoneFile(paths: directory.paths)
     }
 
     /// Creates the server and starts serving. The process exits if the socket can't be served.
     static func start(
-        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
+        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessExitWatcher, logger: Logger,
         issuerLog: Int32, on eventLoop: any EventLoop
     ) -> NIOLoopBound<TopicServer> {
         let started = eventLoop.submit {
             let server = TopicServer(
                 directory, sockets, watch: watch, logger: logger, eventLoop: eventLoop)
             server.serve()
-            IssuerLog.read(issuerLog, into: logger, on: eventLoop)
+            IssuerLogForwarder.startForwarding(from: issuerLog, to: logger, on: eventLoop)
             return NIOLoopBound(server, eventLoop: eventLoop)
         }
         do { return try started.wait() } catch {
@@ -89,7 +89,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     /// Applies the node's config file, and connects to other hosts' nodes as it specifies. An invalid file is logged and not applied.
-    func applyConfiguration(_ configuration: NodeConfigurationFile.Outcome) {
+    func applyConfiguration(_ configuration: NodeConfigurationFile.LoadResult) {
         configurationProblem = ""
         switch configuration {
         case .absent: applyConfiguration(NodeConfiguration())
@@ -111,7 +111,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         let neighbours = Neighbours(
             configuration, directory.paths, logger: logger, on: eventLoop, delegate: self)
         self.neighbours = neighbours
-        do throws(FileError) { try neighbours.calls.open(directory) } catch { logger.error("\(error)") }
+        do throws(FileError) { try neighbours.calls.listenForSidecars(directory) } catch {
+            logger.error("\(error)")
+        }
         neighbours.start()
     }
 
@@ -122,7 +124,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         askingForReload = []
     }
 
-    func reload(_ configuration: NodeConfigurationFile.Outcome) {
+    func reload(_ configuration: NodeConfigurationFile.LoadResult) {
         applyConfiguration(configuration)
         if configurationProblem.isEmpty { logger.info("reloaded the config file") }
         for client in waitingForReload {
@@ -141,8 +143,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         return String(problem.prefix(Limits.logLineBytesMaximum / 4))
     }
 
-    func reloadTrustBundle() { refreshTrust() }
-    func handleNeighbour(_ input: TopicTable.Input) {
+    func reloadTrustBundle() { reloadTrustIfChanged() }
+    func handleNeighbourEvent(_ input: TopicTable.Input) {
         handle(input)
         switch input {
         case .hostIsLinked, .reachable: neighbours?.updateKnownHosts(table.hosts(at: .current()))
@@ -153,9 +155,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     var revokedKeyIDs: Set<[UInt8]> { table.revokedIssuers }
     var indirectCallees: [RelayedCallee] { table.calleesOnUnconnectedHosts }
 
-    func isRemoved(_ link: NeighbourLink) -> Bool { link.isCertifiedByAny(table.revokedIssuers) }
-    func removalMessages(after message: NodeMessage?) -> [NodeMessage] {
-        table.removalMessages(after: message)
+    func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool {
+        link.isCertifiedByAny(table.revokedIssuers)
+    }
+    func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage] {
+        table.removalNoticeMessages(after: message)
     }
 
     var isSearchedOnInternet: Bool {
@@ -181,10 +185,10 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
         switch message {
         case .register, .renew:
-            refreshTrust()
+            reloadTrustIfChanged()
             watchProcess(of: connection, client)
             sendBundleSequence(to: [client])
-        case .subscribe, .policy, .status: refreshTrust()
+        case .subscribe, .policy, .status: reloadTrustIfChanged()
         default: break
         }
         handle(.message(client, message))
@@ -211,14 +215,16 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         watchedClients.insert(client)
     }
 
-    func handleProcessExit(_ token: ProcessWatch.Token) {
+    func handleProcessExit(_ token: ProcessExitWatcher.Token) {
         switch watched.removeValue(forKey: token) {
         case .client(let client, let process)?:
             watchedClients.remove(client)
             neighbours?.calls.removeProcess(process)
             handle(.processEnded(client))
         case .launcher(let instance)?:
-            if let directory = directories.launcherExited(instance) { remove(directory) }
+            if let directory = directories.recordLauncherExit(instance) {
+                removeAbandonedDirectory(directory)
+            }
             updateIdleTimer()
         case nil: break
         }
@@ -230,7 +236,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         var effects: [TopicTable.Effect] = []
         table.handle(input, at: .current(), effects: &effects)
         for effect in effects { perform(effect) }
-        setTimer()
+        scheduleTableTimer()
         updateIdleTimer()
     }
 
@@ -239,15 +245,15 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .send(let client, .status(var status)):
             status.processID = getpid()
             status.configurationProblem = currentConfigurationError
-            neighbours?.addReachability(in: &status)
+            neighbours?.fillReachabilityStatus(in: &status)
             connections[client]?.send(NodeMessage.status(status).encoded())
         case .send(let client, let message): connections[client]?.send(message.encoded())
-        case .persist(let bytes): persist(bytes)
+        case .persist(let bytes): persistInstanceRecord(bytes)
         case .persistPolicy: persistPolicies()
         case .instanceCame(let instance, let path, let launcher):
             trackInstanceDirectory(instance, path, launcher: launcher)
         case .instanceLeft(let instance, _):
-            if let directory = directories.sidecarExited(instance) { remove(directory) }
+            if let directory = directories.recordSidecarExit(instance) { removeAbandonedDirectory(directory) }
         case .tell(let neighbour, let message): neighbours?.send(message, to: neighbour)
         case .replace(let neighbour, let reason): neighbours?.replaceNeighbour(neighbour, because: reason)
         case .dismiss(let guest, let reason): neighbours?.disconnectGuest(guest, because: reason)
@@ -265,17 +271,18 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))
-        case .listen(let topics): neighbours?.presence.announceSubscriptions(to: topics)
+        case .listen(let topics): neighbours?.presence.announceSubscriptions(topics)
         case .seek(let host, let endpoints): neighbours?.probeHost(host, at: endpoints)
         case .miss(let hosts): neighbours?.presence.reportMissingHosts(hosts)
-        case .persistHosts(let bytes): persist(hosts: bytes)
+        case .persistHosts(let bytes): persistKnownHosts(bytes)
         case .persistZone(let zone): ZoneFile.save(zone, directory.paths, logger)
-        case .probe(let neighbour, let port): neighbours?.probe(neighbour, port: port)
+        case .probe(let neighbour, let port): neighbours?.probeNeighbourPort(neighbour, port: port)
         case .wasProbed(let neighbour, let isReached, let seenAt):
-            neighbours?.handleProbeResult(by: neighbour, isReached: isReached, seenAt: seenAt)
-        case .renewIssuer(let neighbour, let request): neighbours?.renewIssuer(of: neighbour, request)
+            neighbours?.handleProbeResult(from: neighbour, isReached: isReached, seenAt: seenAt)
+        case .renewIssuer(let neighbour, let request):
+            neighbours?.handleRenewalRequest(from: neighbour, request)
         case .takeIssuer(let certificate):
-            neighbours?.installCertificate(certificate) { [unowned self] in refreshTrust() }
+            neighbours?.installCertificate(certificate) { [unowned self] in reloadTrustIfChanged() }
         case .answers(let client, let topic, let key, let instance):
             guard let process = connections[client]?.peer.processID else { return }
             neighbours?.registerSidecarKey(process, topic, key, of: instance)
@@ -283,10 +290,10 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             guard let process = connections[client]?.peer.processID else { return }
             neighbours?.calls.expectCallback(process, number)
         case .relay(let neighbour, let callees, let isAll):
-            neighbours?.relays.registerCallees(callees, isAll: isAll, of: neighbour)
+            neighbours?.relays.registerCallees(callees, replacingAll: isAll, of: neighbour)
         case .isRelay(let neighbour, let isWilling): neighbours?.handleRelayReply(neighbour, isWilling)
         case .fetch(let client, let number, let neighbour):
-            guard let endpoint = neighbours?.endpoint(of: neighbour) else { return }
+            guard let endpoint = neighbours?.listeningEndpoint(of: neighbour) else { return }
             perform(.send(client, .reach(.fetch(number, at: [endpoint]))))
         case .passOn(let number, let callee, let neighbour):
             neighbours?.fetchRelayedConnection(number, for: callee, from: neighbour)
@@ -295,7 +302,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    private func setTimer() {
+    private func scheduleTableTimer() {
         guard let next = table.nextDeadline else {
             deadline?.timer.cancel()
             deadline = nil
@@ -315,11 +322,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Files
 
-    private func refreshTrust() {
-        let stamp = DomainFiles.fileVersion(directory.paths)
+    private func reloadTrustIfChanged() {
+        let stamp = TrustDomainStorage.publicFileVersions(directory.paths)
         guard stamp != trustStamp || !table.hasTrust else { return }
         do {
-            guard let published = try DomainFiles.readPublicData(in: directory.paths) else { return }
+            guard let published = try TrustDomainStorage.readPublicData(in: directory.paths) else { return }
             let former = bundle
             trustStamp = stamp
             bundle = published.bundle
@@ -365,9 +372,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         isRestoringPolicy = true
         defer { isRestoringPolicy = false }
         do {
-            for bytes in try PolicyFiles.read(directory.paths) { handle(.savedPolicy(bytes)) }
-            for bytes in try PolicyFiles.readReplaced(directory.paths) {
-                table.restore(replacedPolicy: bytes)
+            for bytes in try PolicyFiles.readPoliciesInForce(directory.paths) { handle(.savedPolicy(bytes)) }
+            for bytes in try PolicyFiles.readReplacedPolicies(directory.paths) {
+                table.restoreReplacedPolicy(bytes)
             }
         } catch {
             // Continue without the policy. Sidecars whose certificates require it block all traffic, and a neighbour may send it again.
@@ -387,7 +394,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     /// Saves the known hosts without syncing, because the next connection restores the list if the file is lost.
-    private func persist(hosts bytes: [UInt8]) {
+    private func persistKnownHosts(_ bytes: [UInt8]) {
         let path = directory.paths.knownHostsFile
         do throws(FileError) {
             try Directory.makePrivate(Directory.parent(of: path))
@@ -403,20 +410,20 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         policyRetry = nil
         do {
             try PolicyFiles.save(table.signedPolicies.map(\.encoded), directory.paths)
-            notice.send()
+            notice.notifyPolicyChanged()
             try PolicyFiles.save(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // Keep retrying, because the issuer and the runner learn of revocations only from these files.
             if !isRetry { logger.error("cannot save the policy yet: \(error); retrying every 2 s") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
-        neighbours?.disconnectRevoked(from: table.revokedIssuers)
-        neighbours?.updateInternetSearch()
+        neighbours?.disconnectRevokedNeighbours(keyIDs: table.revokedIssuers)
+        neighbours?.updateInternetDiscovery()
         // Reevaluate the manager statements, because a takeover may be acceptable under the new policy.
         neighbours?.scheduleStatementImport()
     }
 
-    private func persist(_ bytes: [UInt8]) {
+    private func persistInstanceRecord(_ bytes: [UInt8]) {
         do {
             try memory.append(bytes) { table.encodedInstanceRecords(at: .current()) }
         } catch {
@@ -438,12 +445,12 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
-        if !directories.track(instance, path, launcherLives: isWatched) {
+        if !directories.startTracking(instance, path, isLauncherRunning: isWatched) {
             logger.notice("\(path) isn't the directory of instance \(instance); it won't be removed")
         }
     }
 
-    private func remove(_ path: String) {
+    private func removeAbandonedDirectory(_ path: String) {
         do {
             guard try removeTree(path) else { return }
             logger.info("removed \(path), which its launcher left behind")

@@ -34,7 +34,7 @@ package struct MeetingNode {
     var run = 0
     package internal(set) var isAlive = false
     var table = TopicTable(ownUserID: 0)
-    var neighbourhood = Neighbourhood()
+    var neighbourhood = NeighbourDialPlanner()
     var credential: Credential!
     var sequence: UInt64 = 0
     var topics = HostTopicFilter()
@@ -94,7 +94,7 @@ package struct MeetingNode {
 
 extension NodeMessage {
     /// The message's kind, for the counters.
-    fileprivate static func gossipSort(_ message: OverlayMessage) -> String {
+    fileprivate static func gossipSort(_ message: GossipControlMessage) -> String {
         switch message {
         case .have: "have"
         case .want: "want"

@@ -98,7 +98,8 @@ package struct MeetingWorld {
         nodes[index].isAlive = true
         nodes[index].run += 1
         nodes[index].table = TopicTable(ownUserID: 0, capacity: capacity)
-        nodes[index].neighbourhood = old.isGuest ? Neighbourhood(guest: old.name) : Neighbourhood()
+        nodes[index].neighbourhood =
+            old.isGuest ? NeighbourDialPlanner(guest: old.name) : NeighbourDialPlanner()
         nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
         nodes[index].sequence = 0
         nodes[index].topics = HostTopicFilter()
@@ -186,7 +187,7 @@ package struct MeetingWorld {
             know(index)
             follow(
                 nodes[index].neighbourhood.updateOwnAddresses(
-                    at: [node.address], called: [node.endpoint], at: now), index)
+                    [node.address], endpoints: [node.endpoint], at: now), index)
             if node.table.hosts(at: time).first(where: \.isOwn).map({ $0.endpoints != [node.endpoint] })
                 ?? false
             {
@@ -207,8 +208,9 @@ package struct MeetingWorld {
         case .fail(let index, let run, let address):
             guard isCurrent(index, run) else { return }
             follow(
-                nodes[index].neighbourhood.connectionEnded(
-                    nil, from: address, because: "nobody is there", at: now, chance: random.next()), index)
+                nodes[index].neighbourhood.handleConnectionEnded(
+                    nil, dialledAddress: address, because: "nobody is there", at: now, jitter: random.next()),
+                index)
         case .word(let place, let fromFirst, let message):
             guard connections[place].isOpen else { return }
             guard isWhole(place) else { return connections[place].waiting.append((fromFirst, message)) }
@@ -299,14 +301,14 @@ package struct MeetingWorld {
             connections[position].isOpen = false
             return leave(end)
         }
-        if nodes[index].neighbourhood.avoids(host, at: now) {
+        if nodes[index].neighbourhood.isHostExcluded(host, at: now) {
             close(position)
             return leave(end)
         }
         nodes[index].links[end.link] = position
         follow(
-            nodes[index].neighbourhood.connectionEstablished(
-                end.link, host, at: end.dialled, from: end.address, at: now), index
+            nodes[index].neighbourhood.handleConnectionEstablished(
+                end.link, host, dialledAddress: end.dialled, localAddress: end.address, at: now), index
         )
         hand(.neighbourCame(end.link, host: host), to: index)
         hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), true), to: index)
@@ -340,13 +342,14 @@ package struct MeetingWorld {
 
     private mutating func leave(_ end: End) {
         follow(
-            nodes[end.node].neighbourhood.connectionEnded(
-                end.link, from: end.dialled, because: "closed", at: now, chance: random.next()), end.node)
+            nodes[end.node].neighbourhood.handleConnectionEnded(
+                end.link, dialledAddress: end.dialled, because: "closed", at: now, jitter: random.next()),
+            end.node)
     }
 
     // MARK: The shell of a node
 
-    private mutating func follow(_ effects: [Neighbourhood.Effect], _ index: Int) {
+    private mutating func follow(_ effects: [NeighbourDialPlanner.Effect], _ index: Int) {
         changed.insert(index)
         for effect in effects {
             switch effect {
@@ -411,7 +414,8 @@ package struct MeetingWorld {
             case .tell(let link, let message): say(message, on: link, from: index)
             case .replace(let link, let fault):
                 nodes[index].replacements += 1
-                follow(nodes[index].neighbourhood.avoid(link, because: fault, at: now), index)
+                follow(
+                    nodes[index].neighbourhood.disconnectAndExcludeHost(link, because: fault, at: now), index)
             case .send(MeetingNode.listener, let message): told(message, index)
             case .send(let client, .guest(.connected)):
                 events.add(.register(index, run: nodes[index].run, client), at: now)

@@ -107,7 +107,7 @@ extension OverlayWorld {
         add(.item(UInt32(item), from: from, to: to), after: delay(from, to) + late)
     }
 
-    mutating func say(_ message: OverlayMessage, from: UInt32, to: UInt32) {
+    mutating func say(_ message: GossipControlMessage, from: UInt32, to: UInt32) {
         count(OverlayWorld.bytes(of: message), of: from)
         add(.word(message, from: from, to: to), after: delay(from, to))
     }
@@ -118,7 +118,7 @@ extension OverlayWorld {
     }
 
     /// The message's size, including the record's and the packet's headers.
-    static func bytes(of message: OverlayMessage) -> Int {
+    static func bytes(of message: GossipControlMessage) -> Int {
         let around = 2 + 16 + 5 + 66
         return switch message {
         case .have(let ids), .want(let ids), .lack(let ids), .holds(let ids, _): around + 8 * ids.count
@@ -129,18 +129,18 @@ extension OverlayWorld {
 
     // MARK: Comparing
 
-    func inventory(of index: UInt32) -> Inventory {
-        Inventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
+    func inventory(of index: UInt32) -> UpdateInventory {
+        UpdateInventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
     }
 
-    mutating func heard(_ message: OverlayMessage, from: UInt32, at index: UInt32) {
+    mutating func heard(_ message: GossipControlMessage, from: UInt32, at index: UInt32) {
         guard nodes[Int(index)].release != .former else { return }
         if nodes[Int(index)].conduct == .withholds, case .want = message { return }
         switch message {
         case .sums(let sums):
-            if let answer = inventory(of: index).answer(to: sums) { say(answer, from: index, to: from) }
+            if let answer = inventory(of: index).replyToChecksums(sums) { say(answer, from: index, to: from) }
         case .holds(let ids, let parts):
-            let (missing, surplus) = inventory(of: index).difference(from: ids, parts: parts)
+            let (missing, surplus) = inventory(of: index).difference(from: ids, inPartsMask: parts)
             if !surplus.isEmpty { say(.have(surplus), from: index, to: from) }
             if !missing.isEmpty {
                 act(index) {

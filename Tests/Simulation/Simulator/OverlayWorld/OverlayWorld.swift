@@ -13,7 +13,7 @@ import Primitives
 package struct OverlayWorld {
     enum Event {
         case item(UInt32, from: UInt32, to: UInt32)
-        case word(OverlayMessage, from: UInt32, to: UInt32)
+        case word(GossipControlMessage, from: UInt32, to: UInt32)
         /// A first flight, and its answer; nil: refused.
         case call(from: UInt32, to: UInt32)
         case answer(from: UInt32, to: UInt32, isWilling: Bool)
@@ -65,15 +65,15 @@ package struct OverlayWorld {
     }
 
     /// A node of a former release connects to all nodes that it knows, and drops none.
-    private mutating func views(_ release: OverlayNode.Release) -> PeerViews {
-        guard release == .former else { return PeerViews(chance: random.next()) }
-        return PeerViews(chance: random.next(), links: Limits.overlayCandidatesMaximum...128)
+    private mutating func views(_ release: OverlayNode.Release) -> PeerLinkSelector {
+        guard release == .former else { return PeerLinkSelector(chance: random.next()) }
+        return PeerLinkSelector(chance: random.next(), links: Limits.overlayCandidatesMaximum...128)
     }
 
     /// A node starts, and knows some others from its disk.
     private mutating func begin(_ index: Int) {
         let known = min(nodes.count - 1, Limits.overlayCandidatesMaximum)
-        for _ in 0..<known { nodes[index].views.addCandidate(of: random.next() % UInt64(nodes.count)) }
+        for _ in 0..<known { nodes[index].views.addCandidate(random.next() % UInt64(nodes.count)) }
         setTimer(UInt32(index), at: now + UInt32(random.next() % 2_000))
     }
 
@@ -195,7 +195,8 @@ package struct OverlayWorld {
             return add(.silence(of: caller, at: callee), after: OverlayWorld.silence)
         }
         guard isWilling else {
-            nodes[Int(caller)].views.linkClosed(UInt64(callee), isLost: nodes[Int(callee)].domain == 0)
+            nodes[Int(caller)].views.recordLinkClosed(
+                UInt64(callee), shouldRetry: nodes[Int(callee)].domain == 0)
             return setTimer(caller, at: now + 100)
         }
         meet(caller, callee)
@@ -203,9 +204,9 @@ package struct OverlayWorld {
 
     private mutating func meet(_ index: UInt32, _ other: UInt32) {
         let place = Int(index)
-        nodes[place].views.addCandidate(of: UInt64(other))
+        nodes[place].views.addCandidate(UInt64(other))
         guard !nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.linkEstablished(UInt64(other))
+        nodes[place].views.recordLinkEstablished(UInt64(other))
         if nodes[place].release == .former || nodes[Int(other)].release == .former {
             nodes[place].plain.append(other)
             for item in nodes[place].held where item > 0 { send(Int(item - 1), from: index, to: other) }
@@ -223,7 +224,7 @@ package struct OverlayWorld {
     private mutating func part(_ index: UInt32, from other: UInt32, isLost: Bool) {
         let place = Int(index)
         guard nodes[place].isAlive, nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.linkClosed(UInt64(other), isLost: isLost)
+        nodes[place].views.recordLinkClosed(UInt64(other), shouldRetry: isLost)
         nodes[place].gossip.removeNeighbour(UInt64(other))
         nodes[place].plain.removeAll { $0 == other }
         setTimer(index, at: now + 1 + UInt32(random.next() % 100))

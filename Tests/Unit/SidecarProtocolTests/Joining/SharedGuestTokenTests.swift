@@ -119,7 +119,7 @@ struct SharedGuestTokenTests {
         }
         #expect(insert(token, at: 0) && !insert(token, at: 0))
         #expect(try !insert(self.token(by: ManagerFixture(9)), at: 0))
-        let offer = GuestTokenExchange.offers(of: [token])[0]
+        let offer = GuestTokenExchange.offerMessages(for: [token])[0]
         #expect(deliver(offer, to: 1) == 5 && deliver(offer, to: 1) == 1)
         #expect(try GuestTokenStore(canonical: stores[1].encoded()) == stores[0])
     }
@@ -128,7 +128,7 @@ struct SharedGuestTokenTests {
         "a guest that every host refuses after the handshake dials less and less often, until it has a new certificate"
     )
     func backoff() {
-        var neighbourhood = Neighbourhood(guest: "pod")
+        var neighbourhood = NeighbourDialPlanner(guest: "pod")
         var time = MonotonicTime(nanoseconds: 1)
         var dials: [MonotonicTime] = []
         _ = neighbourhood.applyConfiguration(
@@ -138,12 +138,14 @@ struct SharedGuestTokenTests {
             for case .dial(let address) in neighbourhood.passTime(to: time) {
                 dials.append(time)
                 let link = TopicTable.Neighbour(number: UInt64(dials.count))
-                _ = neighbourhood.connectionEstablished(link, address, at: address, from: nil, at: time)
-                _ = neighbourhood.connectionEnded(link, from: address, because: "closed", at: time)
+                _ = neighbourhood.handleConnectionEstablished(
+                    link, address, dialledAddress: address, localAddress: nil, at: time)
+                _ = neighbourhood.handleConnectionEnded(
+                    link, dialledAddress: address, because: "closed", at: time)
             }
         }
         #expect((12...25).contains(dials.count), "\(dials.count)")
-        _ = neighbourhood.guestRenewed(at: time)
+        _ = neighbourhood.reconnectAfterGuestRenewal(at: time)
         #expect(neighbourhood.passTime(to: time).contains(.dial("10.0.0.1:7400")))
     }
 

@@ -25,8 +25,8 @@ struct NeighbourhoodTests {
             at: WallTime(seconds: 1))
     }
 
-    private func hood(seeds: [String] = [], _ discover: String...) -> Neighbourhood {
-        var hood = Neighbourhood()
+    private func hood(seeds: [String] = [], _ discover: String...) -> NeighbourDialPlanner {
+        var hood = NeighbourDialPlanner()
         #expect(
             hood.applyConfiguration(NodeConfiguration(seeds: seeds, discover: discover), at: time(0)) == [])
         return hood
@@ -34,10 +34,10 @@ struct NeighbourhoodTests {
 
     /// A dial that led nowhere, or a connection that has ended.
     private func part(
-        _ hood: inout Neighbourhood, _ link: TopicTable.Neighbour? = nil, _ address: String = "a:1",
+        _ hood: inout NeighbourDialPlanner, _ link: TopicTable.Neighbour? = nil, _ address: String = "a:1",
         at now: MonotonicTime, because reason: String = "refused", chance: UInt64 = 0
-    ) -> [Neighbourhood.Effect] {
-        hood.connectionEnded(link, from: address, because: reason, at: now, chance: chance)
+    ) -> [NeighbourDialPlanner.Effect] {
+        hood.handleConnectionEnded(link, dialledAddress: address, because: reason, at: now, jitter: chance)
     }
 
     @Test("a seed is dialled at once, and again after pauses that double up to a limit")
@@ -56,7 +56,9 @@ struct NeighbourhoodTests {
             now = next
         }
         #expect(pauses == [100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000, 10_000])
-        #expect(hood.connectionEstablished(one, "a", at: "a:1", from: nil, at: now) == [])
+        #expect(
+            hood.handleConnectionEstablished(one, "a", dialledAddress: "a:1", localAddress: nil, at: now)
+                == [])
         now = now + .seconds(60)
         _ = part(&hood, one, at: now, chance: 255)
         let pause = (hood.nextDeadline ?? now) - now
@@ -70,7 +72,7 @@ struct NeighbourhoodTests {
         _ = hood.passTime(to: now)
         var pauses: [UInt64] = []
         for lasts: UInt64 in [999, 0, 0, 1_000, 0] {
-            _ = hood.connectionEstablished(one, "a", at: "a:1", from: nil, at: now)
+            _ = hood.handleConnectionEstablished(one, "a", dialledAddress: "a:1", localAddress: nil, at: now)
             now = now + .milliseconds(lasts)
             _ = part(&hood, one, at: now, because: "removed")
             let next = hood.nextDeadline ?? now
@@ -103,22 +105,25 @@ struct NeighbourhoodTests {
         var own = host("0", at: [endpoint(9)])
         own.isOwn = true
         let loopback = Endpoint(IPAddress(v4: 0x7F00_0001), 7400)
-        _ = hood.updateOwnAddresses(at: [endpoint(9).address], called: [endpoint(9)], at: time(0))
+        _ = hood.updateOwnAddresses([endpoint(9).address], endpoints: [endpoint(9)], at: time(0))
         _ = hood.updateKnownHosts(
             [host("a", at: [endpoint(1), endpoint(2), endpoint(9), loopback]), own], at: time(0))
         #expect(hood.passTime(to: time(0)) == [.dial("\(endpoint(1))")])
         #expect(hood.passTime(to: time(300)) == [.dial("\(endpoint(2))")])
         #expect(
-            hood.connectionEstablished(one, "a", at: "\(endpoint(2))", from: nil, at: time(301)) == [
-                .drop("\(endpoint(1))")
-            ])
+            hood.handleConnectionEstablished(
+                one, "a", dialledAddress: "\(endpoint(2))", localAddress: nil, at: time(301)) == [
+                    .drop("\(endpoint(1))")
+                ])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, nil, "\(endpoint(1))", at: time(302))
         // The other host has connected to this host, too, and then the first connection ends.
-        #expect(hood.connectionEstablished(two, "a", at: nil, from: nil, at: time(303)) == [])
+        #expect(
+            hood.handleConnectionEstablished(two, "a", dialledAddress: nil, localAddress: nil, at: time(303))
+                == [])
         _ = part(&hood, one, "\(endpoint(2))", at: time(400))
         #expect(hood.nextDeadline == nil, "it is connected")
-        _ = hood.connectionEnded(two, from: nil, because: "gone", at: time(500))
+        _ = hood.handleConnectionEnded(two, dialledAddress: nil, because: "gone", at: time(500))
         #expect(hood.passTime(to: time(500)) == [.dial("\(endpoint(1))")])
     }
 
@@ -129,19 +134,22 @@ struct NeighbourhoodTests {
         var hood = hood("hosts", "lan")
         let here = endpoint(9).address
         let there = endpoint(8).address
-        _ = hood.updateOwnAddresses(at: [here], called: [endpoint(9)], at: time(0))
+        _ = hood.updateOwnAddresses([here], endpoints: [endpoint(9)], at: time(0))
         _ = hood.updateKnownHosts([host("a", at: [])], at: time(0))
         #expect(hood.passTime(to: time(2_000)) == [.announceOnLAN])
         #expect(hood.passTime(to: time(5_999)) == [] && hood.passTime(to: time(6_000)) == [.announceOnLAN])
-        #expect(hood.connectionEstablished(one, "a", at: nil, from: here, at: time(7_000)) == [])
+        #expect(
+            hood.handleConnectionEstablished(
+                one, "a", dialledAddress: nil, localAddress: here, at: time(7_000)) == [])
         #expect(hood.nextDeadline == nil)
         let loopback = IPAddress(v4: 0x7F00_0001)
-        _ = hood.connectionEstablished(two, "b", at: nil, from: loopback, at: time(7_000))
+        _ = hood.handleConnectionEstablished(
+            two, "b", dialledAddress: nil, localAddress: loopback, at: time(7_000))
         #expect(
-            hood.updateOwnAddresses(at: [there], called: [endpoint(8)], at: time(8_000)) == [
+            hood.updateOwnAddresses([there], endpoints: [endpoint(8)], at: time(8_000)) == [
                 .part(one, because: "this host no longer has the address \(here)")
             ])
-        _ = hood.connectionEnded(one, from: nil, because: "closed", at: time(8_000))
+        _ = hood.handleConnectionEnded(one, dialledAddress: nil, because: "closed", at: time(8_000))
         #expect(hood.passTime(to: time(10_000)) == [.announceOnLAN])
     }
 }

@@ -64,18 +64,18 @@ import Testing
         here.send(.register(try here.registration()), from: client)
         _ = Self.apply(policy, to: &here, from: client)
         there.handle(.neighbourCame(neighbour))
-        var waiting = here.table.removalMessages(after: nil)
+        var waiting = here.table.removalNoticeMessages(after: nil)
         var effects: [TopicTable.Effect] = []
         while !waiting.isEmpty {
             let message = waiting.removeFirst()
             guard case .policy = message else { throw CBORError.unexpected(field: "\(message)") }
             let next = there.handle(.neighbourSaid(neighbour, message))
             effects += next
-            for said in Self.told(next) { waiting += here.table.removalMessages(after: said) }
+            for said in Self.told(next) { waiting += here.table.removalNoticeMessages(after: said) }
         }
         #expect(effects.contains(.persistPolicy(policy.encoded)))
         for message in [NodeMessage.trust(sequence: 9), .renewal(request: [1]), .policy(.head(policy.head))] {
-            #expect(here.table.removalMessages(after: message).isEmpty)
+            #expect(here.table.removalNoticeMessages(after: message).isEmpty)
         }
     }
 

@@ -21,7 +21,7 @@ import SystemIO
 import Transport
 import Workloads
 
-enum DomainFiles {
+enum TrustDomainStorage {
     /// The parts of the domain that every process of the user may read.
     struct PublicDomainData: Sendable {
         var bundle: TrustBundle
@@ -35,7 +35,7 @@ enum DomainFiles {
         let nanoseconds: Int
     }
 
-    static func fileVersion(_ paths: MeshPaths) -> [FileVersion] {
+    static func publicFileVersions(_ paths: MeshPaths) -> [FileVersion] {
         [paths.trustBundleFile, paths.discoveryKeyFile, paths.issuerCertificateFile].map(fileVersion)
     }
 
@@ -60,7 +60,7 @@ enum DomainFiles {
         let bundle: TrustBundle
         do { bundle = try TrustBundle(canonical: bytes) } catch {
             throw FileError(
-                paths.trustBundleFile, "not a valid trust bundle (\(error))", fix: restoreAdvice(paths))
+                paths.trustBundleFile, "not a valid trust bundle (\(error))", fix: backupRestoreAdvice(paths))
         }
         guard let key = try readSecret(paths.discoveryKeyFile, paths),
             let discoveryKey = DiscoveryKey(key.bytes)
@@ -69,7 +69,7 @@ enum DomainFiles {
     }
 
     /// Takes an exclusive lock on the domain's files, and returns a descriptor that holds it until closed.
-    static func lock(_ paths: MeshPaths) throws(FileError) -> Int32 {
+    static func acquireExclusiveLock(_ paths: MeshPaths) throws(FileError) -> Int32 {
         let lock = open(paths.trustLockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw FileError(paths.trustLockFile, call: "open") }
         while flock(lock, LOCK_EX) != 0 {
@@ -84,21 +84,22 @@ enum DomainFiles {
     /// this user has none.
     static func loadIssuerDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerKeyMaterial {
         try Directory.makePrivate(paths.state)
-        let lock = try lock(paths)
+        let lock = try acquireExclusiveLock(paths)
         defer { close(lock) }
         guard let published = try readPublicData(in: paths) else {
-            try checkForSystemDomain(in: paths)
+            try throwIfSystemDomainRemains(in: paths)
             return try createLocalDomain(in: paths, at: now)
         }
-        var domain = try read(published, in: paths, at: now)
-        domain.managerKey = try OperatingKeys.key(paths.managerKeyFile)
+        var domain = try readIssuerDomain(published, in: paths, at: now)
+        domain.managerKey = try OperatorKeyStore.readKey(paths.managerKeyFile)
         if let (part, problem) = domain.inconsistency {
-            throw FileError(file(part, paths), problem, fix: restoreAdvice(paths))
+            throw FileError(filePath(of: part, paths), problem, fix: backupRestoreAdvice(paths))
         }
         if domain.shouldSelfRenewIssuer(at: now.wall) {
             do {
                 if let renewed = try domain.renewingIssuerCertificate(
-                    at: now.wall, for: TestDurations.issuerLifetime, serial: .random(in: 1...UInt64.max))
+                    at: now.wall, for: TestOverridableDurations.issuerLifetime,
+                    serial: .random(in: 1...UInt64.max))
                 {
                     domain = renewed
                     try FileBytes.replace(
@@ -107,7 +108,7 @@ enum DomainFiles {
             } catch let error as FileError {
                 throw error
             } catch {
-                throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoreAdvice(paths))
+                throw FileError(paths.issuerCertificateFile, "\(error)", fix: backupRestoreAdvice(paths))
             }
         }
         return domain
@@ -115,7 +116,7 @@ enum DomainFiles {
 
     /// Throws if root's domain is still in the system service's directory. mesh-system.service moves it back when it stops, but a
     /// power failure prevents that.
-    private static func checkForSystemDomain(in paths: MeshPaths) throws(FileError) {
+    private static func throwIfSystemDomainRemains(in paths: MeshPaths) throws(FileError) {
         var shared: MeshPaths = paths
         shared.domain = MeshPaths.systemDomain
         guard shared.domain == paths.state + "/system", access(shared.trustDirectory, F_OK) == 0 else {
@@ -126,7 +127,7 @@ enum DomainFiles {
             fix: "run systemctl start mesh-system; stopping it afterwards returns the domain to root")
     }
 
-    private static func read(
+    private static func readIssuerDomain(
         _ published: PublicDomainData, in paths: MeshPaths, at now: Now
     ) throws(FileError) -> IssuerKeyMaterial {
         var rootKey: SigningKeyPair?
@@ -136,11 +137,11 @@ enum DomainFiles {
                 paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)
         else {
             guard let rootKey else { throw missingFileError(paths.issuerCertificateFile, paths) }
-            return try makeIssuer(published, rootKey, in: paths, at: now)
+            return try createIssuerCredentials(published, rootKey, in: paths, at: now)
         }
         let certificate: Certificate
         do { certificate = try Certificate(canonical: bytes) } catch {
-            throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoreAdvice(paths))
+            throw FileError(paths.issuerCertificateFile, "\(error)", fix: backupRestoreAdvice(paths))
         }
         guard let key = try readSecret(paths.issuerKeyFile, paths) else {
             throw missingFileError(paths.issuerKeyFile, paths)
@@ -153,7 +154,7 @@ enum DomainFiles {
 
 // MARK: - First use
 
-extension DomainFiles {
+extension TrustDomainStorage {
     private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError)
         -> IssuerKeyMaterial
     {
@@ -176,7 +177,7 @@ extension DomainFiles {
                     (paths.rootKeyFile, root.bytes), (paths.discoveryKeyFile, discovery.bytes),
                     (paths.trustBundleFile, published.bundle.encoded),
                 ])
-            return try makeIssuer(published, rootKey, in: paths, at: now)
+            return try createIssuerCredentials(published, rootKey, in: paths, at: now)
         } catch let error as FileError {
             throw error
         } catch {
@@ -185,7 +186,7 @@ extension DomainFiles {
         }
     }
 
-    private static func makeIssuer(
+    private static func createIssuerCredentials(
         _ published: PublicDomainData, _ rootKey: SigningKeyPair, in paths: MeshPaths, at now: Now
     ) throws(FileError) -> IssuerKeyMaterial {
         let seed = SecretBytes.random()
@@ -237,7 +238,7 @@ extension DomainFiles {
 
 // MARK: - Reading keys and reporting errors
 
-extension DomainFiles {
+extension TrustDomainStorage {
     /// Reads a 32-byte secret from a file that only this user can read. Returns nil if the file doesn't exist.
     private static func readSecret(_ path: String, _ paths: MeshPaths) throws(FileError) -> SecretBytes? {
         guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else {
@@ -246,12 +247,12 @@ extension DomainFiles {
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
             throw FileError(
-                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: restoreAdvice(paths))
+                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: backupRestoreAdvice(paths))
         }
         return SecretBytes(copying: bytes)
     }
 
-    private static func file(_ part: IssuerKeyMaterial.Component, _ paths: MeshPaths) -> String {
+    private static func filePath(of part: IssuerKeyMaterial.Component, _ paths: MeshPaths) -> String {
         switch part {
         case .issuerKey: paths.issuerKeyFile
         case .issuerCertificate: paths.issuerCertificateFile
@@ -260,10 +261,10 @@ extension DomainFiles {
     }
 
     private static func missingFileError(_ path: String, _ paths: MeshPaths) -> FileError {
-        FileError(path, "missing", fix: restoreAdvice(paths))
+        FileError(path, "missing", fix: backupRestoreAdvice(paths))
     }
 
-    private static func restoreAdvice(_ paths: MeshPaths) -> String {
+    private static func backupRestoreAdvice(_ paths: MeshPaths) -> String {
         "restore it from a backup, or move \(paths.trustDirectory) and \(paths.issuerDirectory) away to"
             + " create a new trust domain"
     }

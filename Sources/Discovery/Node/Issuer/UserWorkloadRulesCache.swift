@@ -4,20 +4,25 @@ import Glibc
 import Identity
 import Primitives
 
-struct UserNamesFile {
+struct UserWorkloadRulesCache {
     private static let accountsPath = "/etc/passwd"
-    private var stamps: [DomainFiles.FileVersion] = []
+    private var stamps: [TrustDomainStorage.FileVersion] = []
     private var names = UserWorkloadRules()
 
     /// Returns the current rules for users' workload names. If /etc/mesh/users has an error, the whole file is ignored and the
     /// error is logged.
-    mutating func current() -> UserWorkloadRules {
-        let found = [UserWorkloadRules.path, UserNamesFile.accountsPath].map { DomainFiles.fileVersion($0) }
+    mutating func currentRules() -> UserWorkloadRules {
+        let found = [UserWorkloadRules.path, UserWorkloadRulesCache.accountsPath].map {
+            TrustDomainStorage.fileVersion($0)
+        }
         guard found != stamps else { return names }
         stamps = found
-        let accounts = UserNamesFile.accounts(in: UserNamesFile.read(UserNamesFile.accountsPath) ?? "")
+        let accounts = UserWorkloadRulesCache.userNamesByID(
+            inPasswd: UserWorkloadRulesCache.readRootOwnedFile(UserWorkloadRulesCache.accountsPath) ?? "")
         names = UserWorkloadRules(accounts: accounts)
-        guard let text = UserNamesFile.read(UserWorkloadRules.path) else { return names }
+        guard let text = UserWorkloadRulesCache.readRootOwnedFile(UserWorkloadRules.path) else {
+            return names
+        }
         do { names = try UserWorkloadRules(parsing: text, accounts: accounts) } catch {
             NodeProgram.writeLogLine("\(error)")
         }
@@ -26,7 +31,7 @@ struct UserNamesFile {
 
     /// Parses /etc/passwd into user names by ID. Accounts from a directory service aren't listed there, so /etc/mesh/users must
     /// refer to them by number.
-    private static func accounts(in text: String) -> [UInt32: String] {
+    private static func userNamesByID(inPasswd text: String) -> [UInt32: String] {
         var accounts: [UInt32: String] = [:]
         for line in text.lines {
             let fields = line.split(separator: ":", omittingEmptySubsequences: false)
@@ -38,7 +43,7 @@ struct UserNamesFile {
 
     /// Returns a file's text, or nil if the file is missing, unreadable, too large, not owned by root, or writable by its group
     /// or others.
-    private static func read(_ path: String) -> String? {
+    private static func readRootOwnedFile(_ path: String) -> String? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard file >= 0 else {
             if errno != ENOENT {

@@ -15,7 +15,7 @@
 
 import Primitives
 
-package struct PeerViews: Sendable {
+package struct PeerLinkSelector: Sendable {
     /// A node, identified by any stable number.
     package typealias Peer = UInt64
 
@@ -61,7 +61,7 @@ package struct PeerViews: Sendable {
     // MARK: Peer events
 
     /// Adds a node as a candidate for new links. If the list is full, the node replaces a random candidate.
-    package mutating func addCandidate(of peer: Peer) {
+    package mutating func addCandidate(_ peer: Peer) {
         guard !candidates.contains(peer) else { return }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
         if candidates.count < capacity {
@@ -71,7 +71,7 @@ package struct PeerViews: Sendable {
         }
     }
 
-    package mutating func linkEstablished(_ peer: Peer) {
+    package mutating func recordLinkEstablished(_ peer: Peer) {
         if !linked.contains(peer) { linked.append(peer) }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
@@ -79,7 +79,7 @@ package struct PeerViews: Sendable {
     /// Records that a link has closed, or couldn't be established.
     ///
     /// - Parameter isLost: whether the peer may return, and should be retried later.
-    package mutating func linkClosed(_ peer: Peer, isLost: Bool) {
+    package mutating func recordLinkClosed(_ peer: Peer, shouldRetry isLost: Bool) {
         linked.removeAll { $0 == peer }
         desired.removeAll { $0 == peer }
         guard isLost else { return }

@@ -8,9 +8,9 @@ import Rendezvous
 import SystemIO
 import Transport
 
-struct RendezvousLoop {
+struct DHTEventLoop {
     private let sockets: [(descriptor: Int32, isIPv4: Bool)]
-    private var worker: RendezvousWorker
+    private var worker: DualStackDHTClient
     /// The received bytes of an incomplete command from the node.
     private var pending: [UInt8] = []
     private var buffer = [UInt8](repeating: 0, count: 16 << 10)
@@ -19,23 +19,23 @@ struct RendezvousLoop {
         _ sockets: [(descriptor: Int32, isIPv4: Bool)], using numbers: inout some RandomNumberGenerator
     ) {
         self.sockets = sockets
-        worker = RendezvousWorker(sockets.map(\.isIPv4), using: &numbers)
+        worker = DualStackDHTClient(sockets.map(\.isIPv4), using: &numbers)
     }
 
     mutating func run(using numbers: inout some RandomNumberGenerator) {
-        var waited = ([RendezvousProcess.channel] + sockets.map(\.descriptor)).map(Poll.Source.input)
+        var waited = ([DHTProcessHandle.channel] + sockets.map(\.descriptor)).map(Poll.Source.input)
         while true {
-            guard wait(&waited) else { continue }
+            guard waitForInput(&waited) else { continue }
             if waited[0].isReady, !readCommands(using: &numbers) { return }
             for (index, socket) in sockets.enumerated() where waited[index + 1].isReady {
-                receive(from: socket.descriptor, using: &numbers)
+                receiveDatagram(from: socket.descriptor, using: &numbers)
             }
             perform(worker.passTime(to: MonotonicTime.current(), using: &numbers))
         }
     }
 
     /// Waits for input or the worker's next deadline. Returns false if the wait was interrupted by a signal or failed.
-    private mutating func wait(_ waited: inout [Poll.Source]) -> Bool {
+    private mutating func waitForInput(_ waited: inout [Poll.Source]) -> Bool {
         let duration = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
         let outcome = Poll.wait(for: &waited, milliseconds: duration.map { Int(clamping: $0) } ?? -1)
         return outcome == .ready || outcome == .timedOut
@@ -43,22 +43,23 @@ struct RendezvousLoop {
 
     /// Reads and executes commands from the node. Returns false if the channel has closed or failed, or if a command is invalid.
     private mutating func readCommands(using numbers: inout some RandomNumberGenerator) -> Bool {
-        let count = recv(RendezvousProcess.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
+        let count = recv(DHTProcessHandle.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         guard count > 0 else { return count < 0 && (errno == EAGAIN || errno == EINTR) }
         pending += buffer[..<count]
         do {
             while let body = try LengthPrefix.takeFrame(
-                from: &pending, atMost: RendezvousProcess.frameBytesMaximum)
+                from: &pending, atMost: DHTProcessHandle.frameBytesMaximum)
             {
-                guard let order = RendezvousRequest(canonical: body) else { return false }
+                guard let order = DHTProcessRequest(canonical: body) else { return false }
                 perform(worker.handleRequest(order, at: MonotonicTime.current(), using: &numbers))
             }
         } catch { return false }
         return true
     }
 
-    private mutating func receive(from socket: Int32, using numbers: inout some RandomNumberGenerator) {
-        let limit = RendezvousLimits.datagramBytesMaximum + 1
+    private mutating func receiveDatagram(from socket: Int32, using numbers: inout some RandomNumberGenerator)
+    {
+        let limit = DHTLimits.datagramBytesMaximum + 1
         guard let (count, sender) = Socket.receiveDatagram(from: socket, into: &buffer, atMost: limit),
             count > 0, let sender, let endpoint = DHTEndpoint(sender)
         else { return }
@@ -66,7 +67,7 @@ struct RendezvousLoop {
         perform(worker.receive(datagram, from: endpoint, at: MonotonicTime.current(), using: &numbers))
     }
 
-    private func perform(_ effects: [RendezvousWorker.Effect]) {
+    private func perform(_ effects: [DualStackDHTClient.Effect]) {
         for effect in effects {
             switch effect {
             case .send(let datagram, let endpoint):
@@ -79,7 +80,7 @@ struct RendezvousLoop {
 
     private func sendReport(_ body: [UInt8]) {
         // Errors are ignored, because the next wait detects the closed channel.
-        try? FramedStream(descriptor: RendezvousProcess.channel).write(body)
+        try? FramedStream(descriptor: DHTProcessHandle.channel).write(body)
     }
 }
 

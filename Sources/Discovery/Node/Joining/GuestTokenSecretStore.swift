@@ -6,18 +6,18 @@ import Workloads
 
 /// The secrets of this manager's guest tokens. They are stored for guests built from commit `fbf1f80b`, which join with the
 /// secret itself.
-struct GuestSecrets {
+struct GuestTokenSecretStore {
     private let paths: MeshPaths
     /// The secrets, keyed by the opaque ID that identifies each in a first handshake message.
     private(set) var all: [TrustDomainID: InvitationSecret] = [:]
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
-    mutating func restore() throws(FileError) { setSecrets(try read()) }
+    mutating func loadFromDisk() throws(FileError) { setSecrets(try read()) }
 
     /// Saves a new secret, and drops the secrets of tokens that the issuer no longer lists.
     mutating func add(_ secret: InvitationSecret) throws(FileError) {
-        let known: Set<[UInt8]> = Set(try GuestRegistrar.read(paths).tokens.map(\.id))
+        let known: Set<[UInt8]> = Set(try GuestRegistrar.readGuestRegister(paths).tokens.map(\.id))
         let secrets: [InvitationSecret] = (try read().filter { $0 != secret } + [secret]).filter {
             known.contains($0.tokenID)
         }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-struct PeerStore: Sendable {
+struct DHTPeerStore: Sendable {
     private var peers: [DHTKey: [DHTEndpoint: MonotonicTime]] = [:]
     private var swept: MonotonicTime?
     /// The secrets from which announce tokens are derived. Tokens of both the current and the previous secret are valid.
@@ -17,11 +17,11 @@ struct PeerStore: Sendable {
     mutating func store(_ endpoint: DHTEndpoint, under key: DHTKey, at now: MonotonicTime) -> Bool {
         removeExpired(at: now)
         let isNew = peers[key]?[endpoint] == nil
-        guard !isNew || peers[key, default: [:]].count < RendezvousLimits.storedPeersMaximum else {
+        guard !isNew || peers[key, default: [:]].count < DHTLimits.storedPeersMaximum else {
             return false
         }
-        guard peers[key] != nil || peers.count < RendezvousLimits.storedKeysMaximum else { return false }
-        peers[key, default: [:]][endpoint] = now + RendezvousLimits.announcementLife
+        guard peers[key] != nil || peers.count < DHTLimits.storedKeysMaximum else { return false }
+        peers[key, default: [:]][endpoint] = now + DHTLimits.announcementLife
         return true
     }
 
@@ -32,9 +32,9 @@ struct PeerStore: Sendable {
         let all = (peers[key] ?? [:]).filter { $0.value > now }.keys.sorted {
             $0.compact.lexicographicallyPrecedes($1.compact)
         }
-        guard all.count > RendezvousLimits.peersAnswered else { return all }
+        guard all.count > DHTLimits.peersAnswered else { return all }
         let start = Int(numbers.next(upperBound: UInt64(all.count)))
-        return (start..<start + RendezvousLimits.peersAnswered).map { all[$0 % all.count] }
+        return (start..<start + DHTLimits.peersAnswered).map { all[$0 % all.count] }
     }
 
     private mutating func removeExpired(at now: MonotonicTime) {
@@ -46,21 +46,21 @@ struct PeerStore: Sendable {
     // MARK: Tokens
 
     /// Returns an announce token, which proves that its bearer has received a response at this address.
-    mutating func token(
+    mutating func announceToken(
         for endpoint: DHTEndpoint, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [UInt8] {
         if let secretEnds, secretEnds <= now { secrets = (numbers.next(), secrets.current) }
-        if secretEnds.map({ $0 <= now }) ?? true { secretEnds = now + RendezvousLimits.tokenDuration }
-        return PeerStore.token(for: endpoint, secrets.current)
+        if secretEnds.map({ $0 <= now }) ?? true { secretEnds = now + DHTLimits.tokenDuration }
+        return DHTPeerStore.deriveToken(for: endpoint, secrets.current)
     }
 
-    func isValid(_ token: [UInt8], from endpoint: DHTEndpoint) -> Bool {
-        token == PeerStore.token(for: endpoint, secrets.current)
-            || token == PeerStore.token(for: endpoint, secrets.last)
+    func isTokenValid(_ token: [UInt8], from endpoint: DHTEndpoint) -> Bool {
+        token == DHTPeerStore.deriveToken(for: endpoint, secrets.current)
+            || token == DHTPeerStore.deriveToken(for: endpoint, secrets.last)
     }
 
     /// Derives the token for an address with Swift's `Hasher`, which is SipHash with a random per-process key.
-    private static func token(for endpoint: DHTEndpoint, _ secret: UInt64) -> [UInt8] {
+    private static func deriveToken(for endpoint: DHTEndpoint, _ secret: UInt64) -> [UInt8] {
         var hasher = Hasher()
         hasher.combine(secret)
         hasher.combine(endpoint.compact.dropLast(2).map { $0 })

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Transport
 
 /// A single request from the node to its issuer. Must be used on one event loop.
-final class IssuerQuery {
+final class IssuerAdminCall {
     private let order: HostAdminRequest
     private let eventLoop: any EventLoop
     private var socket: ReconnectingFrameSocket!

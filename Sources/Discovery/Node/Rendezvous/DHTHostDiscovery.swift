@@ -22,7 +22,7 @@ import Transport
 import Workloads
 
 /// Discovers the domain's other hosts through the DHT. Must be used on one event loop.
-final class InternetSearch {
+final class DHTHostDiscovery {
     /// The inputs of a search, read when it begins.
     struct SearchInputs {
         var key: DiscoveryKey
@@ -30,7 +30,7 @@ final class InternetSearch {
         var port: UInt16?
     }
 
-    private(set) var endpoints = FoundEndpoints()
+    private(set) var endpoints = DiscoveredAddressScheduler()
     private(set) var status = DHTSearchStatus()
     private let eventLoop: any EventLoop
     private let logger: Logger
@@ -38,8 +38,8 @@ final class InternetSearch {
     /// Called when the set of discovered endpoints that should be dialled may have changed.
     private let changed: () -> Void
     private var bootstrap: [String]
-    private var process: RendezvousProcess?
-    private var plan = SearchPlan(at: MonotonicTime.current())
+    private var process: DHTProcessHandle?
+    private var plan = DHTSearchSchedule(at: MonotonicTime.current())
     private var isMissing = false
     /// The DHT keys whose lookups in the current search haven't finished.
     private var open: [DHTKey: Bool] = [:]
@@ -57,12 +57,12 @@ final class InternetSearch {
     ) {
         self.bootstrap = bootstrap
         self.file = file
-        known = file.read(of: bootstrap)
+        known = file.read(forBootstrapNames: bootstrap)
         self.logger = logger
         self.eventLoop = eventLoop
         self.facts = facts
         self.changed = changed
-        schedule()
+        scheduleNextTimer()
     }
 
     func setBootstrapNodes(_ bootstrap: [String]) {
@@ -84,20 +84,20 @@ final class InternetSearch {
     func setHostsMissing(isMissing: Bool) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        plan.update(isMissing: isMissing, at: MonotonicTime.current())
-        schedule()
+        plan.setHostsMissing(isMissing, at: MonotonicTime.current())
+        scheduleNextTimer()
     }
 
     /// Brings the next search forward, for example because this host's addresses have changed.
     func searchSoon() {
         plan.scheduleSearchSoon(at: MonotonicTime.current())
-        schedule()
+        scheduleNextTimer()
     }
 
-    func hasFound(_ address: String) -> Bool { endpoints.activeAddresses.contains(address) }
+    func isDiscoveredAddress(_ address: String) -> Bool { endpoints.activeAddresses.contains(address) }
 
     func recordConnection(_ address: String) {
-        guard hasFound(address) else { return }
+        guard isDiscoveredAddress(address) else { return }
         endpoints.markConnected(address)
         met.insert(address)
         status.met = UInt64(met.count)
@@ -105,17 +105,17 @@ final class InternetSearch {
     }
 
     func recordDisconnection(_ address: String) {
-        guard hasFound(address) else { return }
+        guard isDiscoveredAddress(address) else { return }
         endpoints.markDisconnected(address, at: MonotonicTime.current())
         met.remove(address)
         status.met = UInt64(met.count)
         changed()
-        schedule()
+        scheduleNextTimer()
     }
 
     // MARK: Timers
 
-    private func schedule() {
+    private func scheduleNextTimer() {
         timer?.cancel()
         guard let next = MonotonicTime?.earlier(plan.next, endpoints.nextDeadline) else { return }
         let duration = next - MonotonicTime.current()
@@ -133,23 +133,23 @@ final class InternetSearch {
         status.found = UInt64(endpoints.count)
         if endpoints.activeAddresses != before { changed() }
         if let next = plan.next, next <= now {
-            plan.searchStarted()
-            search()
+            plan.recordSearchStarted()
+            startSearch()
         }
-        schedule()
+        scheduleNextTimer()
     }
 
     // MARK: Searching
 
-    private func search() {
+    private func startSearch() {
         guard known.isEmpty else { return startLookups(known) }
         let names = bootstrap
-        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { InternetSearch.resolve(names) }
+        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { DHTHostDiscovery.resolve(names) }
             .assumeIsolated()
             .whenComplete { result in
                 let found = (try? result.get()) ?? []
                 if found.isEmpty {
-                    self.fail("cannot resolve any of these names: \(names.joined(separator: ", "))")
+                    self.failSearch("cannot resolve any of these names: \(names.joined(separator: ", "))")
                 } else {
                     self.startLookups(found.compactMap { DHTEndpoint($0) })
                 }
@@ -158,19 +158,19 @@ final class InternetSearch {
 
     private func startLookups(_ entries: [DHTEndpoint]) {
         guard !isStopped else { return }
-        guard let facts = facts() else { return fail("this host has no certificate") }
+        guard let facts = facts() else { return failSearch("this host has no certificate") }
         if process == nil {
             do throws(SystemError) {
-                process = try RendezvousProcess(
+                process = try DHTProcessHandle(
                     on: eventLoop, report: { [unowned self] in handleReport($0) },
                     ended: { [unowned self] in
                         process = nil
                         known = []
-                        fail($0)
+                        failSearch($0)
                     })
-            } catch { return fail("\(error)") }
+            } catch { return failSearch("\(error)") }
         }
-        process?.send(.begin(at: Array(entries.prefix(RendezvousLimits.entriesMaximum))))
+        process?.send(.begin(at: Array(entries.prefix(DHTLimits.entriesMaximum))))
         outcome = DHTNode.SearchOutcome()
         let (today, other) = facts.key.dhtRendezvousKeys(at: Now.current().wall)
         open = [:]
@@ -181,12 +181,12 @@ final class InternetSearch {
         }
     }
 
-    private func handleReport(_ report: RendezvousReport) {
+    private func handleReport(_ report: DHTProcessReport) {
         switch report {
         case .found(let found, let key):
             guard isMissing, open[key] != nil else { return }
             endpoints.recordFound(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
-            schedule()
+            scheduleNextTimer()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
             // Take the maximum instead of the sum, because both lookups query many of the same DHT nodes.
@@ -195,14 +195,14 @@ final class InternetSearch {
             if open.isEmpty { finishSearch() }
         case .knows(let endpoints, _):
             known = endpoints
-            file.save(endpoints, of: bootstrap)
+            file.save(endpoints, forBootstrapNames: bootstrap)
         }
     }
 
     private func finishSearch() {
         guard outcome.answered > 0 else {
             known = []
-            return fail("no DHT node responded; check that outbound UDP is allowed")
+            return failSearch("no DHT node responded; check that outbound UDP is allowed")
         }
         if !status.problem.isEmpty || status.searches == 0 {
             logger.info(
@@ -213,17 +213,17 @@ final class InternetSearch {
         status.searches += 1
         status.answered = UInt64(outcome.answered)
         status.kept = UInt64(outcome.kept)
-        plan.searchFinished(hasFailed: false, at: MonotonicTime.current())
-        schedule()
+        plan.recordSearchFinished(hasFailed: false, at: MonotonicTime.current())
+        scheduleNextTimer()
     }
 
-    private func fail(_ problem: String) {
+    private func failSearch(_ problem: String) {
         guard !isStopped else { return }
         if status.problem != problem { logger.notice("internet discovery failed: \(problem)") }
         status.problem = problem
         open = [:]
-        plan.searchFinished(hasFailed: true, at: MonotonicTime.current())
-        schedule()
+        plan.recordSearchFinished(hasFailed: true, at: MonotonicTime.current())
+        scheduleNextTimer()
     }
 
     /// Resolves `host:port` names to endpoints, blocking the calling thread.
@@ -239,7 +239,7 @@ final class InternetSearch {
 
 extension Neighbours {
     /// Starts, updates or stops internet discovery according to the config and the domain's policy.
-    func updateInternetSearch() {
+    func updateInternetDiscovery() {
         guard hasBegun else { return }
         guard configuration.isDiscoveryEnabled(.internet) || delegate.isSearchedOnInternet else {
             guard let search = internet else { return }
@@ -250,13 +250,13 @@ extension Neighbours {
         let bootstrap =
             configuration.bootstrap.isEmpty ? NodeConfiguration.usualBootstrap : configuration.bootstrap
         if let internet { return internet.setBootstrapNodes(bootstrap) }
-        internet = InternetSearch(
+        internet = DHTHostDiscovery(
             bootstrap: bootstrap, DHTNodesFile(path: tableNodesFile, logger: logger), logger: logger,
             on: eventLoop,
             facts: { [unowned self] in
                 guard let key = discoveryKey else { return nil }
                 let port = reach.isReachable == false ? nil : presence.endpoints.first?.port
-                return InternetSearch.SearchInputs(key: key, port: port)
+                return DHTHostDiscovery.SearchInputs(key: key, port: port)
             },
             changed: { [unowned self] in
                 guard let internet else { return }

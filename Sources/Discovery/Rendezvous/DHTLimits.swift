@@ -2,7 +2,7 @@
 
 import Primitives
 
-package enum RendezvousLimits {
+package enum DHTLimits {
     // MARK: Messages
 
     package static let datagramBytesMaximum = 2_048

@@ -2,10 +2,10 @@
 
 import Primitives
 
-package struct RendezvousWorker: Sendable {
+package struct DualStackDHTClient: Sendable {
     package enum Effect: Hashable, Sendable {
         case send([UInt8], to: DHTEndpoint)
-        case report(RendezvousReport)
+        case report(DHTProcessReport)
     }
 
     private var nodes: [DHTNode]
@@ -31,7 +31,7 @@ package struct RendezvousWorker: Sendable {
     }
 
     package mutating func handleRequest(
-        _ order: RendezvousRequest, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
+        _ order: DHTProcessRequest, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         switch order {
         case .begin(let endpoints):
@@ -42,7 +42,7 @@ package struct RendezvousWorker: Sendable {
         case .search(let key, let port):
             var effects: [DHTNode.Effect] = []
             for index in nodes.indices {
-                effects += nodes[index].search(key, announcing: port, at: now, using: &numbers)
+                effects += nodes[index].startSearch(key, announcing: port, at: now, using: &numbers)
             }
             return translateEffects(effects)
         }
@@ -85,8 +85,8 @@ package struct RendezvousWorker: Sendable {
         return conveyed
     }
 
-    private var knownNodesReport: RendezvousReport {
-        let share = RendezvousLimits.entriesMaximum / 2 / max(nodes.count, 1)
+    private var knownNodesReport: DHTProcessReport {
+        let share = DHTLimits.entriesMaximum / 2 / max(nodes.count, 1)
         return .knows(
             nodes.flatMap { $0.knownEndpoints.prefix(share) }, count: nodes.reduce(0) { $0 + $1.knownCount })
     }

@@ -6,7 +6,7 @@
 //   an early client waits in the kernel's backlog. The issuer is started next, and creates the local trust domain while
 //   this process starts its event loop.
 //
-//   The main thread waits for signals and process exits (`ProcessWatch`), restarts the issuer if it dies, and passes
+//   The main thread waits for signals and process exits (`ProcessExitWatcher`), restarts the issuer if it dies, and passes
 //   everything else to the event loop thread, which owns the topic table. Either thread may call `exit`. The kernel then
 //   closes the descriptors, releases the lock and kills the issuer.
 
@@ -20,11 +20,11 @@ import SystemIO
 import Transport
 import Workloads
 
-enum Daemon {
+enum NodeDaemon {
     static func run(isForeground: Bool) -> Int32 {
         let paths = MeshPaths.current()
         do {
-            guard case .claimed(let directory) = try RuntimeDirectory.claim(paths) else { return 0 }
+            guard case .claimed(let directory) = try RuntimeDirectory.createAndLock(paths) else { return 0 }
             try serve(directory, isForeground: isForeground)
             return 0
         } catch {
@@ -36,14 +36,14 @@ enum Daemon {
     /// Runs the node. This function returns only by throwing, because the process terminates by calling `exit`.
     private static func serve(_ directory: RuntimeDirectory, isForeground: Bool) throws(FileError) {
         let paths = directory.paths
-        let watch = try ProcessWatch(signals: [SIGTERM, SIGINT, SIGHUP, SIGIO])
+        let watch = try ProcessExitWatcher(signals: [SIGTERM, SIGINT, SIGHUP, SIGIO])
         let sockets = NodeSockets(
             topics: try directory.listen(at: paths.topicsSocket),
             issuer: try directory.listen(at: paths.issuerSocket))
         var notice = DirectoryChangeNotifier(signal: SIGIO)
         notice.watch(paths.nodeDirectory, for: [.deleted, .repeatedly])
         try Directory.makePrivate(paths.state)
-        let issuerLog = try LogPipe()
+        let issuerLog = try IssuerLogPipe()
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)
         try issuer.start(watch)
 
@@ -51,7 +51,7 @@ enum Daemon {
         let logger = Logger.makeStandardErrorLogger(
             label: "mesh-node", level: .info, rotatingFileAt: isForeground ? nil : paths.nodeLog)
         logger.info("node \(getpid()) is serving \(paths.nodeDirectory)")
-        for failure in Confinement.enterAsNode() {
+        for failure in Confinement.confineNodeProcess() {
             logger.critical("not fully confined: cannot \(failure)")
         }
 
@@ -65,7 +65,7 @@ enum Daemon {
 
     /// Waits for signals and process exits, restarts the issuer when needed, and forwards the other events to the event loop.
     private static func runSignalLoop(
-        _ watch: ProcessWatch, _ server: NIOLoopBound<TopicServer>, issuer started: IssuerProcess,
+        _ watch: ProcessExitWatcher, _ server: NIOLoopBound<TopicServer>, issuer started: IssuerProcess,
         _ paths: MeshPaths, on eventLoop: any EventLoop, _ logger: Logger
     ) -> Never {
         var issuer = started
@@ -90,7 +90,7 @@ enum Daemon {
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
                 let status: Int32 = issuer.reap()
-                if IssuerProcess.exitedBecauseIdle(waitStatus: status), issuer.watchForClient(watch) {
+                if IssuerProcess.exitedBecauseIdle(waitStatus: status), issuer.watchListenerForClient(watch) {
                     return
                 }
                 logger.error("issuer exited with status \(status); restarting it")
@@ -135,7 +135,7 @@ private struct IssuerRestartThrottle {
 }
 
 /// The pipe through which the issuer sends its log to the node.
-private struct LogPipe {
+private struct IssuerLogPipe {
     let reader: Int32
     let writer: Int32
 

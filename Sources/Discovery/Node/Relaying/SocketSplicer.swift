@@ -24,7 +24,7 @@ import Transport
 
 /// Forwards the bytes of relayed connections on its own thread. `@unchecked Sendable` is safe because `lock` protects all state
 /// shared between threads.
-final class Splicer: @unchecked Sendable {
+final class SocketSplicer: @unchecked Sendable {
     private let lock = ThreadLock()
     private let wake: Int32
     private var joining: [(Int32, Int32)] = []
@@ -42,7 +42,7 @@ final class Splicer: @unchecked Sendable {
             while true {
                 loop.runOnce()
                 self.lock.withLock {
-                    for pair in self.joining { loop.join(pair.0, pair.1) }
+                    for pair in self.joining { loop.addSocketPair(pair.0, pair.1) }
                     self.joining = []
                     loop.rate = self.rate
                     self.open = loop.count
@@ -55,7 +55,7 @@ final class Splicer: @unchecked Sendable {
     var count: Int { lock.withLock { open + joining.count } }
 
     /// Starts forwarding bytes between two connected, non-blocking sockets, and takes ownership of both.
-    func join(_ first: Int32, _ second: Int32) {
+    func startForwarding(between first: Int32, and second: Int32) {
         lock.withLock { joining.append((first, second)) }
         wakeThread()
     }
@@ -63,7 +63,7 @@ final class Splicer: @unchecked Sendable {
     /// Sets the combined rate limit of all relayed connections.
     ///
     /// - Parameter rate: the limit in bytes per second, or nil for no limit.
-    func limit(to rate: UInt64?) {
+    func setRateLimit(_ rate: UInt64?) {
         lock.withLock { self.rate = rate }
         wakeThread()
     }
@@ -76,7 +76,7 @@ final class Splicer: @unchecked Sendable {
 
 /// The thread's private state.
 private struct SplicerLoop {
-    private final class Direction {
+    private final class ForwardingDirection {
         let from: Int32
         let to: Int32
         var pipe: (out: Int32, in: Int32)?
@@ -92,18 +92,20 @@ private struct SplicerLoop {
         }
     }
 
-    private final class Pair {
-        let directions: [Direction]
+    private final class SplicedSocketPair {
+        let directions: [ForwardingDirection]
         init(_ first: Int32, _ second: Int32) {
-            directions = [Direction(from: first, to: second), Direction(from: second, to: first)]
+            directions = [
+                ForwardingDirection(from: first, to: second), ForwardingDirection(from: second, to: first),
+            ]
         }
     }
 
-    private enum Outcome { case waits, goesOn, broken }
+    private enum ForwardingResult { case waits, goesOn, broken }
 
     private let epoll: Int32
     private let wake: Int32
-    private var pairs: [Int32: Pair] = [:]
+    private var pairs: [Int32: SplicedSocketPair] = [:]
     private var pipes: [(out: Int32, in: Int32)] = []
     /// The sockets that still had data to forward when their turn ended.
     private var ready: [Int32] = []
@@ -137,8 +139,8 @@ private struct SplicerLoop {
 
     var count: Int { pairs.count / 2 }
 
-    mutating func join(_ first: Int32, _ second: Int32) {
-        let pair = Pair(first, second)
+    mutating func addSocketPair(_ first: Int32, _ second: Int32) {
+        let pair = SplicedSocketPair(first, second)
         for socket in [first, second] {
             Socket.set(.noDelay, on: socket)
             pairs[socket] = pair
@@ -148,7 +150,7 @@ private struct SplicerLoop {
     }
 
     mutating func runOnce() {
-        batchSmallReads()
+        sleepToBatchSmallReads()
         let count = mesh_epoll_ready(epoll, &events, Int32(events.count), pollTimeout)
         var due = ready
         ready = []
@@ -160,11 +162,11 @@ private struct SplicerLoop {
             }
             due.append(event.descriptor)
         }
-        refillAllowance()
-        for socket in due { serve(socket) }
+        refillRateAllowance()
+        for socket in due { serviceReadySocket(socket) }
     }
 
-    private mutating func batchSmallReads() {
+    private mutating func sleepToBatchSmallReads() {
         lately += moved
         let isLittle = moved < Self.pieceBytes
         moved = 0
@@ -182,7 +184,7 @@ private struct SplicerLoop {
         return rate != nil && allowance <= 0 ? 10 : 0
     }
 
-    private mutating func refillAllowance() {
+    private mutating func refillRateAllowance() {
         guard let rate else { return }
         let now = MonotonicTime.current()
         let more = Double((now - filledAt).nanoseconds) * Double(rate) / 1e9
@@ -191,7 +193,7 @@ private struct SplicerLoop {
         filledAt = now
     }
 
-    private mutating func serve(_ socket: Int32) {
+    private mutating func serviceReadySocket(_ socket: Int32) {
         guard let pair = pairs[socket] else { return }
         guard rate == nil || allowance > 0 else {
             if !ready.contains(socket) { ready.append(socket) }
@@ -209,7 +211,7 @@ private struct SplicerLoop {
         if pair.directions.allSatisfy(\.isOver) { return closePair(pair, isBroken: false) }
     }
 
-    private mutating func forward(_ direction: Direction) -> Outcome {
+    private mutating func forward(_ direction: ForwardingDirection) -> ForwardingResult {
         var moved = 0
         while moved < Self.turnBytes {
             var isStuck = true
@@ -256,7 +258,7 @@ private struct SplicerLoop {
         return .goesOn
     }
 
-    private mutating func closePair(_ pair: Pair, isBroken: Bool) {
+    private mutating func closePair(_ pair: SplicedSocketPair, isBroken: Bool) {
         for direction in pair.directions {
             if let pipe = direction.pipe {
                 if direction.held == 0 { recyclePipe(pipe) } else { close(pipe) }

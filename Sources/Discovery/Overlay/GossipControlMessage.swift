@@ -5,7 +5,7 @@ import Primitives
 /// The identifier of an update: a hash of its signed bytes.
 package typealias UpdateID = UInt64
 
-package enum OverlayMessage: Hashable, Sendable {
+package enum GossipControlMessage: Hashable, Sendable {
     /// The sender has these updates.
     case have([UpdateID])
     /// Requests these updates, and pushes of new ones from now on.
@@ -24,16 +24,17 @@ package enum OverlayMessage: Hashable, Sendable {
 
 // MARK: - Encoding
 
-extension OverlayMessage {
+extension GossipControlMessage {
     /// The message's CBOR items: its kind as an unsigned integer, a byte string, and for `holds` the bit mask of parts.
     package var items: [CBOR] {
         switch self {
-        case .have(let ids): [.unsigned(0), .bytes(OverlayMessage.packed(ids))]
-        case .want(let ids): [.unsigned(1), .bytes(OverlayMessage.packed(ids))]
-        case .lack(let ids): [.unsigned(2), .bytes(OverlayMessage.packed(ids))]
+        case .have(let ids): [.unsigned(0), .bytes(GossipControlMessage.packBigEndian(ids))]
+        case .want(let ids): [.unsigned(1), .bytes(GossipControlMessage.packBigEndian(ids))]
+        case .lack(let ids): [.unsigned(2), .bytes(GossipControlMessage.packBigEndian(ids))]
         case .slower: [.unsigned(3), .bytes([])]
-        case .sums(let sums): [.unsigned(4), .bytes(OverlayMessage.packed(sums))]
-        case .holds(let ids, let parts): [.unsigned(5), .bytes(OverlayMessage.packed(ids)), .unsigned(parts)]
+        case .sums(let sums): [.unsigned(4), .bytes(GossipControlMessage.packBigEndian(sums))]
+        case .holds(let ids, let parts):
+            [.unsigned(5), .bytes(GossipControlMessage.packBigEndian(ids)), .unsigned(parts)]
         case .later(let kind): [.unsigned(kind), .bytes([])]
         }
     }
@@ -46,7 +47,7 @@ extension OverlayMessage {
             self = .later(kind: kind)
             return
         }
-        let numbers = try OverlayMessage.unpacked(bytes)
+        let numbers = try GossipControlMessage.unpackBigEndian(bytes)
         switch kind {
         case 0: self = .have(numbers)
         case 1: self = .want(numbers)
@@ -60,7 +61,7 @@ extension OverlayMessage {
     }
 
     /// Encodes ids for the wire, as eight big-endian bytes each.
-    package static func packed(_ numbers: [UInt64]) -> [UInt8] {
+    package static func packBigEndian(_ numbers: [UInt64]) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(numbers.count * 8)
         for number in numbers {
@@ -69,7 +70,7 @@ extension OverlayMessage {
         return bytes
     }
 
-    package static func unpacked(_ bytes: [UInt8]) throws(CBORError) -> [UInt64] {
+    package static func unpackBigEndian(_ bytes: [UInt8]) throws(CBORError) -> [UInt64] {
         guard bytes.count % 8 == 0, bytes.count / 8 <= Limits.gossipIDsInMessage else {
             throw .unexpected(field: "ids")
         }

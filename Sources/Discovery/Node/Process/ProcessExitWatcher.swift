@@ -7,7 +7,7 @@ import SystemIO
 
 /// An epoll instance that watches pidfds and one signalfd. `watch` and `unwatch` may be called from any thread, because the kernel
 /// maintains the set. Only the thread that calls `run` reads events.
-final class ProcessWatch: Sendable {
+final class ProcessExitWatcher: Sendable {
     enum Event {
         case signal(Int32)
         /// The process with this token has exited, and is no longer watched.

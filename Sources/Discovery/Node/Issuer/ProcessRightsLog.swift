@@ -6,7 +6,7 @@ import Primitives
 import SystemIO
 
 /// An append-only log of the rights that the issuer has granted. Only one issuer writes it at a time.
-struct RightsFile {
+struct ProcessRightsLog {
     private let path: String
     private var descriptor: Int32 = -1
     private var byteCount = 0
@@ -54,7 +54,7 @@ struct RightsFile {
     /// Appends those of a process's rights that aren't in the log yet.
     ///
     /// - Parameter all: returns the current rights of all processes, in case the log must be rewritten.
-    mutating func save(_ rights: SavedProcessRights, all: () -> [SavedProcessRights]) {
+    mutating func appendNewRights(_ rights: SavedProcessRights, allRights all: () -> [SavedProcessRights]) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []
         for instance in rights.instances where before?.instances.contains(instance) != true {
@@ -65,17 +65,18 @@ struct RightsFile {
         }
         guard !lines.isEmpty else { return }
         known[rights.processID] = rights
-        append(lines, all: all)
+        appendOrCompact(lines, allRights: all)
     }
 
-    mutating func recordExit(_ processID: Int32, startTime: UInt64, all: () -> [SavedProcessRights]) {
+    mutating func recordExit(_ processID: Int32, startTime: UInt64, allRights all: () -> [SavedProcessRights])
+    {
         guard let rights = known[processID], rights.startTime == startTime else { return }
         known[processID] = nil
-        append(rights.logLine(for: .ended), all: all)
+        appendOrCompact(rights.logLine(for: .ended), allRights: all)
     }
 
-    private mutating func append(_ lines: [UInt8], all: () -> [SavedProcessRights]) {
-        guard descriptor >= 0, byteCount < RightsFile.compactionBytes else { return rewrite(all()) }
+    private mutating func appendOrCompact(_ lines: [UInt8], allRights all: () -> [SavedProcessRights]) {
+        guard descriptor >= 0, byteCount < ProcessRightsLog.compactionBytes else { return rewrite(all()) }
         let count = lines.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         // Rewrite the log after a partial write, because an incomplete line would corrupt the next one.
         guard count == lines.count else { return rewrite(all()) }

@@ -10,14 +10,14 @@ import SystemIO
 import Transport
 
 /// A handle to the DHT child process, which exits when its channel closes. Must be used on one event loop.
-final class RendezvousProcess {
+final class DHTProcessHandle {
     /// The descriptor number of the control channel in the child process. The child's UDP sockets have the next numbers.
     static let channel: Int32 = NodeSubprocess.firstDescriptor
     /// The maximum size of a control message. The longest one lists 64 endpoints.
     static let frameBytesMaximum = 4_096
 
     private let eventLoop: any EventLoop
-    private let report: (RendezvousReport) -> Void
+    private let report: (DHTProcessReport) -> Void
     private let ended: (String) -> Void
     private var connection: (any Channel)?
     private var waiting: [ByteBuffer] = []
@@ -27,7 +27,7 @@ final class RendezvousProcess {
     ///
     /// - Parameter ended: called with the reason when the process exits, unless `stop` was called.
     init(
-        on eventLoop: any EventLoop, report: @escaping (RendezvousReport) -> Void,
+        on eventLoop: any EventLoop, report: @escaping (DHTProcessReport) -> Void,
         ended: @escaping (String) -> Void
     ) throws(SystemError) {
         self.eventLoop = eventLoop
@@ -35,20 +35,20 @@ final class RendezvousProcess {
         self.ended = ended
         guard let ends = Socket.pair(isBlocking: true) else { throw SystemError("socketpair") }
         let sockets = [Endpoint(IPAddress(v4: 0), 0), Endpoint(IPAddress(high: 0, low: 0), 0)].compactMap {
-            RendezvousProcess.open($0)
+            DHTProcessHandle.openUDPSocket($0)
         }
         defer { for descriptor in sockets + [ends.1] { close(descriptor) } }
         do throws(SystemError) {
             guard !sockets.isEmpty else { throw SystemError("UDP sockets", code: EAFNOSUPPORT) }
-            let processID = try NodeSubprocess.start("rendezvous", handing: [ends.1] + sockets)
-            connect(ends.0, to: processID)
+            let processID = try NodeSubprocess.start("rendezvous", passingDescriptors: [ends.1] + sockets)
+            attachControlChannel(ends.0, processID: processID)
         } catch {
             close(ends.0)
             throw error
         }
     }
 
-    func send(_ order: RendezvousRequest) {
+    func send(_ order: DHTProcessRequest) {
         let frame = ByteBuffer(framing: order.encoded())
         if let connection { connection.writeAndFlush(frame, promise: nil) } else { waiting.append(frame) }
     }
@@ -62,27 +62,27 @@ final class RendezvousProcess {
 
     /// Opens a UDP socket, on an arbitrary port because no outsider needs to know it. Returns nil on failure, such as an
     /// unsupported address family.
-    private static func open(_ endpoint: Endpoint) -> Int32? {
+    private static func openUDPSocket(_ endpoint: Endpoint) -> Int32? {
         Socket.bound(to: endpoint, .datagrams, isBlocking: true) {
             if endpoint.address.isV6 { Socket.set(.ipv6Only, on: $0) }
         }
     }
 
-    private func connect(_ socket: Int32, to processID: pid_t) {
+    private func attachControlChannel(_ socket: Int32, processID: pid_t) {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    let decoder = LengthPrefixedDecoder(byteCountMaximum: RendezvousProcess.frameBytesMaximum)
+                    let decoder = LengthPrefixedDecoder(byteCountMaximum: DHTProcessHandle.frameBytesMaximum)
                     try channel.pipeline.syncOperations.addHandlers(
-                        ByteToMessageHandler(decoder), ReportReader(process: bound.value))
+                        ByteToMessageHandler(decoder), DHTReportReader(process: bound.value))
                 }
             }
             .withConnectedSocket(socket)
             .assumeIsolated()
             .whenComplete { result in
-                guard case .success(let channel) = result else { return self.wait(for: processID) }
-                channel.closeFuture.assumeIsolated().whenComplete { _ in self.wait(for: processID) }
+                guard case .success(let channel) = result else { return self.pollForExit(of: processID) }
+                channel.closeFuture.assumeIsolated().whenComplete { _ in self.pollForExit(of: processID) }
                 if self.isEnding { return channel.close(promise: nil) }
                 self.connection = channel
                 for frame in self.waiting { channel.write(frame, promise: nil) }
@@ -93,18 +93,18 @@ final class RendezvousProcess {
 
     /// Polls until the child has exited, and reaps it. The node's sandbox forbids killing the child, which exits by itself once
     /// its channel is closed.
-    private func wait(for processID: pid_t) {
+    private func pollForExit(of processID: pid_t) {
         connection = nil
         if let status = ChildProcess.reapIfEnded(processID) {
             if !isEnding { ended("the discovery process exited with status \(status)") }
             return
         }
-        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.wait(for: processID) }
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.pollForExit(of: processID) }
     }
 
     fileprivate func handleFrame(_ body: [UInt8]) {
         guard !isEnding else { return }
-        guard let message = RendezvousReport(canonical: body) else {
+        guard let message = DHTProcessReport(canonical: body) else {
             connection?.close(promise: nil)
             return
         }
@@ -112,11 +112,11 @@ final class RendezvousProcess {
     }
 }
 
-private final class ReportReader: ChannelInboundHandler {
+private final class DHTReportReader: ChannelInboundHandler {
     typealias InboundIn = [UInt8]
 
-    private let process: RendezvousProcess
-    init(process: RendezvousProcess) { self.process = process }
+    private let process: DHTProcessHandle
+    init(process: DHTProcessHandle) { self.process = process }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         process.handleFrame(unwrapInboundIn(data))

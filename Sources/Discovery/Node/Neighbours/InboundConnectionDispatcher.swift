@@ -19,21 +19,21 @@ import SystemIO
 import Transport
 
 /// Hands inbound connections to this host's sidecars. Must be used on one event loop.
-final class CallDispatcher: ServerConnectionDelegate {
-    private struct Key: Sendable {
+final class InboundConnectionDispatcher: ServerConnectionDelegate {
+    private struct RegisteredKey: Sendable {
         let topic: TopicID
         let tagKey: [UInt8]
         let instance: InstanceID
         let until: MonotonicTime
     }
 
-    private struct Callee {
-        var keys: [Key] = []
+    private struct LocalSidecar {
+        var keys: [RegisteredKey] = []
         var connection: ServerConnection?
     }
 
     /// The sidecars on this host, keyed by process ID.
-    private var callees: [Int32: Callee] = [:]
+    private var callees: [Int32: LocalSidecar] = [:]
     /// The processes that have asked a peer to connect back to this host, keyed by the request's ID.
     private var awaiting: [CallbackID: (process: Int32, until: MonotonicTime)] = [:]
     private let eventLoop: any EventLoop
@@ -49,7 +49,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     }
 
     /// Opens the Unix socket to which sidecars connect, unless it is already open.
-    func open(_ directory: RuntimeDirectory) throws(FileError) {
+    func listenForSidecars(_ directory: RuntimeDirectory) throws(FileError) {
         guard socket == nil else { return }
         let listener = try directory.listen(at: directory.paths.callsSocket)
         let socket = ServerSocket(
@@ -71,9 +71,9 @@ final class CallDispatcher: ServerConnectionDelegate {
         guard process > 0,
             callees[process]?.keys.contains(where: { $0.topic == topic && $0.tagKey == tagKey }) != true
         else { return nil }
-        callees[process, default: Callee()].keys.removeAll { $0.until <= now }
+        callees[process, default: LocalSidecar()].keys.removeAll { $0.until <= now }
         callees[process]?.keys.append(
-            Key(topic: topic, tagKey: tagKey, instance: instance, until: now + Limits.leafLifetime))
+            RegisteredKey(topic: topic, tagKey: tagKey, instance: instance, until: now + Limits.leafLifetime))
         if callees[process]?.connection != nil { changed() }
         return RelayedCallee(topic: topic, tagKey: tagKey, instance: instance)
     }
@@ -97,7 +97,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         changed()
     }
 
-    func add(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
+    func addTagKeys(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
         for callee in callees.values where callee.connection != nil {
             for key in callee.keys { keys.addTagKeys([key.tagKey], for: .xk, of: domain, topic: key.topic) }
         }
@@ -106,7 +106,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     /// Passes a connection to the sidecar that it is for, with its first handshake message still unread.
     ///
     /// - Returns: false if no sidecar on this host matches.
-    func handOver(_ socket: Int32, _ flight: FirstFlight) -> Bool {
+    func passToMatchingSidecar(_ socket: Int32, _ flight: FirstFlight) -> Bool {
         let callee = callees.values.first { callee in
             callee.connection != nil
                 && callee.keys.contains {
@@ -114,14 +114,14 @@ final class CallDispatcher: ServerConnectionDelegate {
                 }
         }
         guard let connection = callee?.connection else { return false }
-        if connection.handOver(socket) { close(socket) } else { Socket.abort(socket) }
+        if connection.sendDescriptor(socket) { close(socket) } else { Socket.abort(socket) }
         return true
     }
 
     /// Passes a connection that a peer has opened on request to the sidecar that asked for it. Aborts the connection if that fails.
-    func handOver(_ socket: Int32, _ number: CallbackID) {
+    func passToWaitingSidecar(_ socket: Int32, _ number: CallbackID) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
-        guard let connection, connection.handOver(socket) else { return Socket.abort(socket) }
+        guard let connection, connection.sendDescriptor(socket) else { return Socket.abort(socket) }
         close(socket)
     }
 
@@ -129,7 +129,7 @@ final class CallDispatcher: ServerConnectionDelegate {
 
     func connected(_ connection: ServerConnection) {
         guard connection.peer.processID > 0 else { return connection.close() }
-        callees[connection.peer.processID, default: Callee()].connection = connection
+        callees[connection.peer.processID, default: LocalSidecar()].connection = connection
         changed()
     }
 
@@ -146,7 +146,7 @@ final class CallDispatcher: ServerConnectionDelegate {
 
 extension ServerConnection {
     /// Sends a descriptor to the connected sidecar. Returns false if the sidecar has disconnected or isn't reading.
-    fileprivate func handOver(_ descriptor: Int32) -> Bool {
+    fileprivate func sendDescriptor(_ descriptor: Int32) -> Bool {
         withSocket { Socket.sendDescriptor(descriptor, over: $0) } ?? false
     }
 }

@@ -18,7 +18,7 @@ import SystemIO
 import Transport
 import Workloads
 
-struct OperatingKeys {
+struct OperatorKeyStore {
     private struct KeyLocation {
         let kind: CertificateContents.Kind
         let key: String
@@ -50,8 +50,8 @@ struct OperatingKeys {
             !revokes(issuer.keyID)
         else { return nil }
         for location in locations {
-            let own = try OperatingKeys.key(location.key)
-            let certificate = try self.certificate(location)
+            let own = try OperatorKeyStore.readKey(location.key)
+            let certificate = try self.readCertificate(location)
             var isForeign = own.map { revokes($0.publicKey.keyID) } ?? true
             if let host = certificate?.contents.hostKeyID, host != issuer.keyID { isForeign = true }
             if let own, let certificate, !isForeign, certificate.signingKey == own.publicKey,
@@ -61,7 +61,7 @@ struct OperatingKeys {
                 continue
             }
             let pair: SigningKeyPair
-            if let own, !isForeign { pair = own } else { pair = try nextKey(location) }
+            if let own, !isForeign { pair = own } else { pair = try loadOrCreatePendingKey(location) }
             return OperatingKeyRequest(
                 domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: location.kind,
                 former: certificate?.signingKey == pair.publicKey ? certificate : nil
@@ -74,8 +74,8 @@ struct OperatingKeys {
     /// an active root of the trust bundle.
     func installCertificate(_ next: Certificate, _ domain: IssuerKeyMaterial) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
-        let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
-        let expected = isNew ? try OperatingKeys.key(location.nextKey)?.publicKey : next.signingKey
+        let isNew = try OperatorKeyStore.readKey(location.key)?.publicKey != next.signingKey
+        let expected = isNew ? try OperatorKeyStore.readKey(location.nextKey)?.publicKey : next.signingKey
         guard expected == next.signingKey,
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
             domain.bundle.isSignedByActiveRoot(next)
@@ -94,21 +94,21 @@ struct OperatingKeys {
     /// omitted.
     ///
     /// - Parameter issuer: the key ID of this host's issuer.
-    func keyIDs(on issuer: [UInt8]?, at now: WallTime) -> [[UInt8]] {
+    func certifiedKeyIDs(issuerKeyID issuer: [UInt8]?, at now: WallTime) -> [[UInt8]] {
         locations.compactMap { location in
-            guard let certificate = try? self.certificate(location), now < certificate.notAfter,
+            guard let certificate = try? self.readCertificate(location), now < certificate.notAfter,
                 certificate.contents.hostKeyID == nil || certificate.contents.hostKeyID == issuer
             else { return nil }
             return certificate.signingKey.keyID
         }
     }
 
-    private func certificate(_ location: KeyLocation) throws(FileError) -> Certificate? {
+    private func readCertificate(_ location: KeyLocation) throws(FileError) -> Certificate? {
         let bytes = try FileBytes.readPrivate(location.certificate, limit: Limits.certificateBytesMaximum)
         return bytes.flatMap { try? Certificate(canonical: $0) }
     }
 
-    static func key(_ path: String) throws(FileError) -> SigningKeyPair? {
+    static func readKey(_ path: String) throws(FileError) -> SigningKeyPair? {
         guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else { return nil }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
@@ -118,13 +118,13 @@ struct OperatingKeys {
         return SigningKeyPair(seed: SecretBytes(copying: bytes))
     }
 
-    private func nextKey(_ location: KeyLocation) throws(FileError) -> SigningKeyPair {
-        if let pair = try OperatingKeys.key(location.nextKey) { return pair }
+    private func loadOrCreatePendingKey(_ location: KeyLocation) throws(FileError) -> SigningKeyPair {
+        if let pair = try OperatorKeyStore.readKey(location.nextKey) { return pair }
         try Directory.makePrivate(directory)
-        return try OperatingKeys.makeKey(location.nextKey)
+        return try OperatorKeyStore.createKeyFile(location.nextKey)
     }
 
-    static func makeKey(_ path: String) throws(FileError) -> SigningKeyPair {
+    static func createKeyFile(_ path: String) throws(FileError) -> SigningKeyPair {
         let seed = SecretBytes.random()
         try FileBytes.replace(path, with: seed.withUnsafeBytes { Array($0) })
         return SigningKeyPair(seed: seed)

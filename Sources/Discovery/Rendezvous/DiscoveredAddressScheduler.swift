@@ -9,7 +9,7 @@
 
 import Primitives
 
-package struct FoundEndpoints: Sendable {
+package struct DiscoveredAddressScheduler: Sendable {
     private enum DialState: Hashable, Sendable {
         case waiting(until: MonotonicTime)
         case tried
@@ -20,12 +20,12 @@ package struct FoundEndpoints: Sendable {
         var namings = 1
         var named: MonotonicTime
         var standing: DialState
-        var pause = FoundEndpoints.pauseMinimum
+        var pause = DiscoveredAddressScheduler.pauseMinimum
     }
 
     private var entries: [String: Entry] = [:]
     /// The rate limit's token bucket: the number of dials allowed now, and the time of the last refill.
-    private var allowed = FoundEndpoints.burst
+    private var allowed = DiscoveredAddressScheduler.burst
     private var allowedSince: MonotonicTime?
     package private(set) var tried = 0
     package private(set) var refused = 0
@@ -45,7 +45,7 @@ package struct FoundEndpoints: Sendable {
             if entries[address] != nil {
                 entries[address]?.namings += 1
                 entries[address]?.named = now
-            } else if entries.count < FoundEndpoints.maximum || evictLeastReported() {
+            } else if entries.count < DiscoveredAddressScheduler.maximum || evictLeastReported() {
                 entries[address] = Entry(named: now, standing: .waiting(until: now))
             }
         }
@@ -64,7 +64,7 @@ package struct FoundEndpoints: Sendable {
 
     package mutating func markConnected(_ address: String) {
         entries[address]?.standing = .met
-        entries[address]?.pause = FoundEndpoints.pauseMinimum
+        entries[address]?.pause = DiscoveredAddressScheduler.pauseMinimum
     }
 
     /// Records that a dial has failed or a connection has closed, and schedules a retry with backoff.
@@ -76,12 +76,12 @@ package struct FoundEndpoints: Sendable {
             // repeats it.
             entry.namings = (entry.namings + 1) / 2
         }
-        if now - entry.named > FoundEndpoints.memory {
+        if now - entry.named > DiscoveredAddressScheduler.memory {
             entries[address] = nil
             return
         }
         entry.standing = .waiting(until: now + entry.pause)
-        entry.pause = min(entry.pause * 2, FoundEndpoints.pauseMaximum)
+        entry.pause = min(entry.pause * 2, DiscoveredAddressScheduler.pauseMaximum)
         entries[address] = entry
     }
 
@@ -92,14 +92,14 @@ package struct FoundEndpoints: Sendable {
             if case .waiting(let time) = entry.standing { time } else { nil }
         }.min()
         guard let due, allowed == 0, let allowedSince else { return due }
-        return max(due, allowedSince + FoundEndpoints.dialTimeout)
+        return max(due, allowedSince + DiscoveredAddressScheduler.dialTimeout)
     }
 
     package mutating func passTime(to now: MonotonicTime) {
         let since = allowedSince ?? now
-        let more = (now - since).nanoseconds / FoundEndpoints.dialTimeout.nanoseconds
-        allowed = Int(min(UInt64(allowed) + more, UInt64(FoundEndpoints.burst)))
-        allowedSince = since + FoundEndpoints.dialTimeout * more
+        let more = (now - since).nanoseconds / DiscoveredAddressScheduler.dialTimeout.nanoseconds
+        allowed = Int(min(UInt64(allowed) + more, UInt64(DiscoveredAddressScheduler.burst)))
+        allowedSince = since + DiscoveredAddressScheduler.dialTimeout * more
         let due = entries.filter { entry in
             if case .waiting(let time) = entry.value.standing { time <= now } else { false }
         }.sorted { ($1.value.namings, $0.key) < ($0.value.namings, $1.key) }

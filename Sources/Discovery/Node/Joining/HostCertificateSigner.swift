@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-struct HostSigner {
+struct HostCertificateSigner {
     let domain: IssuerKeyMaterial
     private let root: SigningKeyPair
     private let now: WallTime
@@ -20,7 +20,7 @@ struct HostSigner {
 
     /// Returns `shown` if it is a host's issuer certificate for the key `issuer` and the domain currently trusts it. Otherwise
     /// returns nil.
-    func trustedCertificate(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
+    func trustedIssuerCertificate(_ shown: Certificate?, forKey issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
             domain.bundle.signingRoot(of: shown) != nil
@@ -30,7 +30,7 @@ struct HostSigner {
 
     /// Returns a register entry built from the certificate that a host presents. Returns nil without a host certificate, or if
     /// the certificate was signed manually and its root wasn't removed; such a certificate must be renewed manually.
-    func host(showing shown: Certificate?) -> HostRegistry.Host? {
+    func registerEntry(from shown: Certificate?) -> HostRegistry.Host? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
         else { return nil }
@@ -39,7 +39,7 @@ struct HostSigner {
 
     /// Returns whether the requesting host may have an operator or policy key: it is a manager, or has had such a certificate for
     /// all names before.
-    func mayOperate(_ request: OperatingKeyRequest) -> Bool {
+    func mayHoldOperatingKey(_ request: OperatingKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
         }
@@ -53,7 +53,7 @@ struct HostSigner {
 
     /// Returns whether this manager should renew the certificate `former` now. Managers wait for a while, so that the manager
     /// that signed the certificate, or the first host, can renew it first.
-    func mayRenewNow(after former: Certificate?) -> Bool {
+    func mayRenewNow(replacing former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.signingRoot(of: former) != nil else {
             return true
         }
@@ -64,22 +64,22 @@ struct HostSigner {
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
-    func certificate(_ host: HostRegistry.Host) throws -> Certificate {
+    func signIssuerCertificate(_ host: HostRegistry.Host) throws -> Certificate {
         try host.issuerCertificate(
-            of: domain.bundle.trustDomain, by: root, at: now, for: TestDurations.issuerLifetime,
+            of: domain.bundle.trustDomain, by: root, at: now, for: TestOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
     }
 
-    func certificate(ofGuest request: IssuerCertificateRequest, _ token: GuestTokenRegistry.Token) throws
+    func signGuestCertificate(for request: IssuerCertificateRequest, _ token: GuestTokenRegistry.Token) throws
         -> Certificate
     {
         try token.guestCertificateContents(
-            request, to: domain.bundle.trustDomain, for: TestDurations.issuerLifetime,
+            request, to: domain.bundle.trustDomain, for: TestOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max), at: now
         ).signed(by: root)
     }
 
-    func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
+    func isActiveRoot(in bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
 
     func signSharedToken(
         _ token: GuestTokenRegistry.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
@@ -91,8 +91,8 @@ struct HostSigner {
             signedBy: root)
     }
 
-    func certificate(_ request: OperatingKeyRequest) throws -> Certificate {
-        let life = TestDurations.issuerLifetime
+    func signOperatingCertificate(_ request: OperatingKeyRequest) throws -> Certificate {
+        let life = TestOverridableDurations.issuerLifetime
         let kind = request.kind ?? .policy
         return try CertificateContents(
             operating: kind, in: domain.bundle.trustDomain, key: request.key, names: [.everything],

@@ -7,7 +7,7 @@ import NIOPosix
 import Primitives
 
 /// Reads lines from the issuer's pipe and logs them. A line that exceeds the log's line limit is split.
-final class IssuerLog: ChannelInboundHandler {
+final class IssuerLogForwarder: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private let logger: Logger
@@ -15,11 +15,11 @@ final class IssuerLog: ChannelInboundHandler {
 
     private init(logger: Logger) { self.logger = logger }
 
-    static func read(_ pipe: Int32, into logger: Logger, on eventLoop: any EventLoop) {
+    static func startForwarding(from pipe: Int32, to logger: Logger, on eventLoop: any EventLoop) {
         NIOPipeBootstrap(group: eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(IssuerLog(logger: logger))
+                    try channel.pipeline.syncOperations.addHandler(IssuerLogForwarder(logger: logger))
                 }
             }
             .takingOwnershipOfDescriptor(input: pipe)

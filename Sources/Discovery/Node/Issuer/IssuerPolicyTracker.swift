@@ -15,33 +15,33 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct IssuedPolicyHead {
+struct IssuerPolicyTracker {
     private let paths: MeshPaths
     private var saved: SavedPolicyHead?
     private var hasRead = false
-    private var stamp: [DomainFiles.FileVersion] = []
+    private var stamp: [TrustDomainStorage.FileVersion] = []
     private var revocations: [PolicyRevocation.Subject: PolicyRevocation] = [:]
 
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Returns the policy head for a certificate issued now. A policy file that can't be read or verified is logged and ignored.
-    mutating func current(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyHead {
+    mutating func currentPolicyHead(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyHead {
         let id = domain.bundle.id
-        if !hasRead { try readSaved() }
+        if !hasRead { try loadSavedPolicyHead() }
         if saved?.domain != id {
             saved = nil
             stamp = []
         }
-        let found = paths.policyFiles.map { DomainFiles.fileVersion($0) }
+        let found = paths.policyFiles.map { TrustDomainStorage.fileVersion($0) }
         if stamp != found {
             stamp = found
-            try adopt(paths.policyFiles.compactMap { readPolicy($0, domain) }, of: id)
+            try applyPolicies(paths.policyFiles.compactMap { readPolicy($0, domain) }, of: id)
         }
         return saved?.head ?? .initial(of: id)
     }
 
     /// Returns the reason for refusing a certificate if the policy revokes the request's workload or instance, and otherwise nil.
-    func refusal(of request: IssuerRequest) -> String? {
+    func revocationRefusalReason(for request: IssuerRequest) -> String? {
         var subjects: [PolicyRevocation.Subject] = [.instance(request.instance)]
         if case .workload(let workload) = request.subject { subjects.append(.identity(workload)) }
         guard let revocation = subjects.lazy.compactMap({ revocations[$0] }).first else { return nil }
@@ -52,9 +52,9 @@ struct IssuedPolicyHead {
     }
 
     /// Returns whether the policy revokes the issuer, operator or policy key with this ID.
-    func revokes(_ keyID: [UInt8]) -> Bool { revocations[.issuer(keyID: keyID)] != nil }
+    func isKeyRevoked(_ keyID: [UInt8]) -> Bool { revocations[.issuer(keyID: keyID)] != nil }
 
-    private mutating func readSaved() throws(FileError) {
+    private mutating func loadSavedPolicyHead() throws(FileError) {
         let path = paths.issuerPolicyHeadFile
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.savedPolicyHeadBytesMaximum) {
             do { saved = try SavedPolicyHead(canonical: bytes) } catch {
@@ -80,7 +80,9 @@ struct IssuedPolicyHead {
         }
     }
 
-    private mutating func adopt(_ policies: [SignedPolicy], of domain: TrustDomainID) throws(FileError) {
+    private mutating func applyPolicies(_ policies: [SignedPolicy], of domain: TrustDomainID)
+        throws(FileError)
+    {
         guard let policy = policies.first else { return }
         let known = saved?.head
         guard policy.head.epoch >= known?.epoch ?? 0 else {

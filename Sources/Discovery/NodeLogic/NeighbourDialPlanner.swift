@@ -25,7 +25,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-package struct Neighbourhood: Sendable {
+package struct NeighbourDialPlanner: Sendable {
     package typealias Link = TopicTable.Neighbour
 
     package enum Effect: Equatable, Sendable {
@@ -40,16 +40,16 @@ package struct Neighbourhood: Sendable {
         case tell(String, problem: String)
     }
 
-    private enum Source: Hashable { case configuration, hosts, internet }
+    private enum AddressSource: Hashable { case configuration, hosts, internet }
 
-    private enum Timer: Hashable {
+    private enum TimerKind: Hashable {
         case dial(String)
         case lanAnnouncement
         case review
     }
 
     private struct DialCandidate {
-        var sources: Set<Source> = []
+        var sources: Set<AddressSource> = []
         /// Whether the address is being dialled or is connected.
         var isBusy = false
         var pause = Limits.seedDelayMinimum
@@ -71,7 +71,7 @@ package struct Neighbourhood: Sendable {
 
     private var candidates: [String: DialCandidate] = [:]
     private var links: [Link: ConnectionInfo] = [:]
-    private var timers = TimerQueue<Timer, MonotonicTime>()
+    private var timers = TimerQueue<TimerKind, MonotonicTime>()
     private var hosts: [KnownHost] = []
     private var ownName = ""
     private var missing: Set<String> = []
@@ -102,24 +102,26 @@ package struct Neighbourhood: Sendable {
     package func isDialTarget(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
 
     /// Closes all connections to the host behind `link`, and temporarily excludes that host from being a neighbour.
-    package mutating func avoid(
+    package mutating func disconnectAndExcludeHost(
         _ link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
         // A guest uses a different duration than a host. A guest avoids a host because that host is full, and it may soon have room.
-        few.avoid(
+        few.temporarilyExclude(
             host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }
         return links.map { .part($0, because: reason) }
     }
 
     /// Returns whether the host is temporarily excluded from being a neighbour.
-    package func avoids(_ host: String, at now: MonotonicTime) -> Bool { few.avoids(host, at: now) }
+    package func isHostExcluded(_ host: String, at now: MonotonicTime) -> Bool {
+        few.isExcluded(host, at: now)
+    }
 
     /// Reconnects after this guest has received a certificate under another root or token. The host learns of the new certificate
     /// only from a new handshake.
-    package mutating func guestRenewed(at now: MonotonicTime) -> [Effect] {
-        guest?.endPause()
+    package mutating func reconnectAfterGuestRenewal(at now: MonotonicTime) -> [Effect] {
+        guest?.resumeDialling()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
             .part($0, because: "this guest has a new certificate")
         }
@@ -146,7 +148,7 @@ package struct Neighbourhood: Sendable {
 
     /// Records this host's current IP addresses and the endpoints at which its node can be reached.
     package mutating func updateOwnAddresses(
-        at addresses: Set<IPAddress>, called endpoints: [Endpoint], at now: MonotonicTime
+        _ addresses: Set<IPAddress>, endpoints: [Endpoint], at now: MonotonicTime
     ) -> [Effect] {
         if endpoints != ownEndpoints { lanDiscoveryPause = Limits.lanDiscoveryPause }
         ownEndpoints = endpoints
@@ -163,7 +165,7 @@ package struct Neighbourhood: Sendable {
     /// addresses there.
     package mutating func setDiscoveredAddresses(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
         let own = Set(ownEndpoints.map { "\($0)" })
-        return setCandidates(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
+        return setDialCandidates(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
     }
 
     /// Whether a known host that should be connected isn't, or this node has no known hosts and no connections.
@@ -174,15 +176,16 @@ package struct Neighbourhood: Sendable {
         for link in links.values {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
-        if guest != nil { return updateGuestDialTargets(linked: linked, at: now) }
+        if guest != nil { return updateGuestDialTargets(connectedAddresses: linked, at: now) }
         // Don't count a connection to a seed as a chosen neighbour. Every host dials the host that invited it, so in a large
         // domain the inviting host would otherwise keep all those connections.
         let chosen = few.chooseNeighbours(
-            among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
+            from: hosts, connected: linked.mapValues { !$0.allSatisfy(seeds.contains) }, ownName: ownName,
+            at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
         var addresses: [(String, MonotonicTime)] = []
         for host in hosts
-        where seeksHosts && chosen?.contains(host.name) != false && !few.avoids(host.name, at: now) {
+        where seeksHosts && chosen?.contains(host.name) != false && !few.isExcluded(host.name, at: now) {
             // Dial the host's endpoints, except loopback and this host's own. A host that is already connected keeps its current
             // address.
             let endpoints = host.endpoints.filter { !ownEndpoints.contains($0) && !$0.address.isLoopback }
@@ -195,22 +198,25 @@ package struct Neighbourhood: Sendable {
         updateMissingHosts((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
         // Update the hosts' addresses before the seeds, so that an address that is no longer a seed but is a host's endpoint
         // stays connected.
-        let effects = setCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
-        updateNeedForSeeds(isLarge: chosen != nil)
-        return effects + setCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
+        let effects = setDialCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
+        updateNeedForSeeds(isLargeDomain: chosen != nil)
+        return effects + setDialCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
     }
 
-    private mutating func updateGuestDialTargets(linked: [String: [String]], at now: MonotonicTime)
+    private mutating func updateGuestDialTargets(
+        connectedAddresses linked: [String: [String]], at now: MonotonicTime
+    )
         -> [Effect]
     {
-        let usable: [KnownHost] = hosts.filter { !few.avoids($0.name, at: now) }
-        let addresses: [String] = guest?.addresses(hosts: usable, seeds: seeds, linked: linked, at: now) ?? []
-        if let due = guest?.nextChange(after: now) { timers.set(.review, at: due) }
-        return setCandidates(
+        let usable: [KnownHost] = hosts.filter { !few.isExcluded($0.name, at: now) }
+        let addresses: [String] =
+            guest?.addressesToDial(hosts: usable, seeds: seeds, connectedAddresses: linked, at: now) ?? []
+        if let due = guest?.nextReselectionTime(after: now) { timers.set(.review, at: due) }
+        return setDialCandidates(
             addresses.enumerated().map { ($1, now + Limits.nextPlaceDelay * UInt64($0)) }, from: .hosts)
     }
 
-    private mutating func updateNeedForSeeds(isLarge: Bool) {
+    private mutating func updateNeedForSeeds(isLargeDomain isLarge: Bool) {
         let others = Set(
             links.values.filter { link in link.address.map { !seeds.contains($0) } ?? true }.map(\.host))
         let least = Limits.overlayLinksMinimum
@@ -231,7 +237,9 @@ package struct Neighbourhood: Sendable {
     }
 
     /// Replaces the addresses that `source` contributes, and schedules each to be dialled at its given time.
-    private mutating func setCandidates(_ addresses: [(String, MonotonicTime)], from source: Source)
+    private mutating func setDialCandidates(
+        _ addresses: [(String, MonotonicTime)], from source: AddressSource
+    )
         -> [Effect]
     {
         var effects: [Effect] = []
@@ -262,8 +270,9 @@ package struct Neighbourhood: Sendable {
     /// Records a successful handshake with another host's node.
     ///
     /// - Parameter address: the dialled address; nil for an incoming connection.
-    package mutating func connectionEstablished(
-        _ link: Link, _ host: String?, at address: String?, from own: IPAddress?, at now: MonotonicTime
+    package mutating func handleConnectionEstablished(
+        _ link: Link, _ host: String?, dialledAddress address: String?, localAddress own: IPAddress?,
+        at now: MonotonicTime
     ) -> [Effect] {
         links[link] = ConnectionInfo(host: host, address: address, own: own)
         if let address {
@@ -279,9 +288,9 @@ package struct Neighbourhood: Sendable {
     /// - Parameters:
     ///   - link: the closed connection; nil if none was established.
     ///   - chance: a random number for jitter, so that hosts that are disconnected together don't all redial together.
-    package mutating func connectionEnded(
-        _ link: Link?, from address: String?, because reason: String, at now: MonotonicTime,
-        chance: UInt64 = 0
+    package mutating func handleConnectionEnded(
+        _ link: Link?, dialledAddress address: String?, because reason: String, at now: MonotonicTime,
+        jitter chance: UInt64 = 0
     ) -> [Effect] {
         if let link { links[link] = nil }
         guard let address, let candidate = candidates[address], candidate.isBusy else {

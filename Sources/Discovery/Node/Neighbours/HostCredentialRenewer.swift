@@ -10,7 +10,7 @@ import Transport
 import Workloads
 
 /// Obtains and renews the node's host certificate. Must be used on one event loop.
-final class HostCredential {
+final class HostCredentialRenewer {
     private static let lookInterval = MonotonicTime.Duration.seconds(3)
 
     private(set) var current: Credential?
@@ -36,7 +36,7 @@ final class HostCredential {
         self.eventLoop = eventLoop
         self.arrived = arrived
         client = IssuerClient(path: paths.issuerSocket, eventLoop: eventLoop)
-        instance = InstanceID(HostCredential.randomBytes(16))!
+        instance = InstanceID(HostCredentialRenewer.randomBytes(16))!
     }
 
     /// Requests a certificate, and retries until that succeeds, because the issuer may still be creating the domain.
@@ -53,7 +53,7 @@ final class HostCredential {
             switch result {
             case .failure(let error): scheduleRetry("\(error)")
             case .success(let issued):
-                adopt(
+                installCredential(
                     Credential(
                         certificate: issued.chain.leaf, chain: [issued.chain.issuer],
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
@@ -62,7 +62,7 @@ final class HostCredential {
         }
     }
 
-    private func adopt(_ credential: Credential) {
+    private func installCredential(_ credential: Credential) {
         delay = Limits.seedDelayMinimum
         lastProblem = ""
         current = credential
@@ -73,7 +73,7 @@ final class HostCredential {
     /// Polls the wall clock until renewal is due, because timers don't follow clock jumps or a system suspend.
     private func scheduleRenewalCheck(_ life: CertificateLifetime) {
         let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.midpoint)
-        schedule(min(max(left, life.retryDelay), HostCredential.lookInterval)) {
+        schedule(min(max(left, life.retryDelay), HostCredentialRenewer.lookInterval)) {
             let now: WallTime = Now.current().wall
             if now >= life.renewalTime(at: now) { self.renew() } else { self.scheduleRenewalCheck(life) }
         }
@@ -83,7 +83,7 @@ final class HostCredential {
         if problem != lastProblem { logger.notice("cannot get a host certificate: \(problem)") }
         lastProblem = problem
         schedule(delay, renew)
-        delay = min(delay * 2, HostCredential.lookInterval)
+        delay = min(delay * 2, HostCredentialRenewer.lookInterval)
     }
 
     private func schedule(_ duration: MonotonicTime.Duration, _ task: @escaping () -> Void) {

@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 
 /// Publishes this host's announcement. Must be used on one event loop.
-final class HostPresence {
+final class HostAnnouncer {
     /// The endpoints at which other hosts can reach this one, in order of preference. Empty if there are none.
     private(set) var endpoints: [Endpoint] = []
     private let eventLoop: any EventLoop
@@ -35,7 +35,7 @@ final class HostPresence {
     /// - Parameters:
     ///   - announceOnLAN: multicasts the latest announcement on the local network.
     ///   - looked: called after each check of the host's addresses.
-    ///   - operatingKeyIDs: returns the current key IDs from `OperatingKeys`.
+    ///   - operatingKeyIDs: returns the current key IDs from `OperatorKeyStore`.
     init(
         on eventLoop: any EventLoop, tell: @escaping (TopicTable.Input) -> Void,
         announceOnLAN: @escaping () -> Void, looked: @escaping () -> Void,
@@ -72,7 +72,7 @@ final class HostPresence {
             announced = nil
             tell(.reachable(endpoints))
         }
-        checkOperatingKeys()
+        announceIfKeysChanged()
         looked()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(Limits.addressCheckInterval.nanoseconds))
@@ -81,7 +81,7 @@ final class HostPresence {
 
     /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The keys
     /// are announced because the removal of a manager leaves announced keys valid.
-    func checkOperatingKeys() {
+    func announceIfKeysChanged() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
             self.keyIDs = keyIDs
@@ -103,23 +103,23 @@ final class HostPresence {
     }
 
     /// Announces a change of the topics to which this host's sidecars subscribe.
-    func announceSubscriptions(to topics: HostTopicFilter) {
+    func announceSubscriptions(_ topics: HostTopicFilter) {
         self.topics = topics
-        announceSoon()
+        announceWithRateLimit()
     }
 
     func reportMissingHosts(_ hosts: [UInt8]) {
         missed = hosts
-        announceSoon()
+        announceWithRateLimit()
     }
 
     /// Announces the host now, or later if the rate limit is exceeded. A delayed announcement carries only the latest state.
-    private func announceSoon() {
+    private func announceWithRateLimit() {
         guard topicTimer == nil else { return }
         if topicWords.tryTakeToken(at: MonotonicTime.current()) { return announce() }
         topicTimer = eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(250)) {
             self.topicTimer = nil
-            self.announceSoon()
+            self.announceWithRateLimit()
         }
     }
 

@@ -3,33 +3,33 @@
 
 import Primitives
 
-package struct SearchPlan: Sendable {
+package struct DHTSearchSchedule: Sendable {
     /// The time of the next search; nil while a search is in progress.
     package private(set) var next: MonotonicTime?
     private var isMissing = false
-    private var pause = SearchPlan.pauseMinimum
+    private var pause = DHTSearchSchedule.pauseMinimum
 
     package init(at now: MonotonicTime) { next = now }
 
     /// Records that a search has started.
-    package mutating func searchStarted() { next = nil }
+    package mutating func recordSearchStarted() { next = nil }
 
     /// Records the end of a search, and schedules the next one.
     ///
     /// - Parameter hasFailed: whether the search failed, for example because no DHT node answered.
-    package mutating func searchFinished(hasFailed: Bool, at now: MonotonicTime) {
+    package mutating func recordSearchFinished(hasFailed: Bool, at now: MonotonicTime) {
         guard isMissing || hasFailed else {
-            next = now + SearchPlan.announcementDuration
+            next = now + DHTSearchSchedule.announcementDuration
             return
         }
         next = now + pause
-        pause = min(pause * 2, SearchPlan.announcementDuration)
+        pause = min(pause * 2, DHTSearchSchedule.announcementDuration)
     }
 
     /// Records whether hosts are missing, and schedules an early search if that has just become true.
     ///
     /// - Parameter isMissing: whether a known host isn't connected, or no host is known yet.
-    package mutating func update(isMissing: Bool, at now: MonotonicTime) {
+    package mutating func setHostsMissing(_ isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
         // Search after a short pause rather than immediately, because the missing host may reconnect by itself within moments.
@@ -38,7 +38,7 @@ package struct SearchPlan: Sendable {
 
     /// Resets the backoff and schedules a search soon, after a change such as new addresses of this host.
     package mutating func scheduleSearchSoon(at now: MonotonicTime) {
-        pause = SearchPlan.pauseMinimum
+        pause = DHTSearchSchedule.pauseMinimum
         if let next { self.next = min(next, now + pause) }
     }
 

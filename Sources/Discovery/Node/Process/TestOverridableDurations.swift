@@ -1,0 +1,24 @@
+// Durations that tests shorten by environment variables.
+
+import Glibc
+import Identity
+import Primitives
+import SidecarProtocol
+
+enum TestOverridableDurations {
+    static var leafLifetime: MonotonicTime.Duration {
+        durationFromEnvironment("MESH_LEAF_SECONDS", default: Limits.leafLifetime)
+    }
+    static var issuerLifetime: MonotonicTime.Duration {
+        durationFromEnvironment("MESH_ISSUER_SECONDS", default: Limits.issuerLifetime)
+    }
+    static var takeoverSilence: MonotonicTime.Duration {
+        durationFromEnvironment(ManagerTakeoverCheck.variable, default: Limits.takeoverSilence)
+    }
+
+    private static func durationFromEnvironment(_ name: String, default usual: MonotonicTime.Duration)
+        -> MonotonicTime.Duration
+    {
+        usual.shortened(toSeconds: getenv(name).map { String(cString: $0) })
+    }
+}
